@@ -23,7 +23,7 @@ from tests.chaos import network
 from tests.chaos.hosts import machines
 from tests.end_to_end import commands
 from tests.end_to_end.credentials import Certificates
-from tests.end_to_end.stand import BIN, destroy
+from tests.end_to_end.stand import BIN, destroy_members
 
 ADMIN = f"{network.OWN_ADDRESS}:23400"
 PROXY_PORT = 2379
@@ -95,7 +95,7 @@ class DeployedCluster(ManagedCluster):
 
     def lose_majority(self) -> None:
         """Destroy the leader and a follower with their data, and wait until clients can write."""
-        destroy(self._folder, self.leader().name, self.follower().name)
+        destroy_members(self._folder, self.leader().name, self.follower().name)
         self._wait_for_write()
 
     def _wait_for_write(self) -> None:

@@ -10,7 +10,7 @@ from disruption_clusters import Cluster
 from disruption_links import delayed, throttled
 from disruption_load import downloading
 
-from tests.end_to_end.reseeds import stopped
+from tests.end_to_end.reseeds import suspended
 from tests.support.gray_failures import hung_disk, slow_disk, starved
 
 
@@ -58,7 +58,7 @@ EVENTS: dict[str, Operation | Failure] = {
         "the leader's machine vanishes", lambda c: c.vanished(c.leader()), 30
     ),
     "leader-paused": Failure(
-        "the leader is paused for 2 to 6 s", lambda c: c.stalled(stopped(c.pid(c.leader()))), 20
+        "the leader is paused for 2 to 6 s", lambda c: c.stalled(suspended(c.pid(c.leader()))), 20
     ),
     "leader-unplugged": Failure(
         "the leader's link is cut for 2 to 6 s", lambda c: c.stalled(c.vanished(c.leader())), 20

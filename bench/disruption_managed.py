@@ -83,7 +83,7 @@ class MinimalCluster(ManagedCluster):
 
     def settle(self) -> None:
         super().settle()
-        schedulers.healthy(self._scheduler)
+        schedulers.wait_until_healthy(self._scheduler)
         time.sleep(3.0)  # the proxy must use all members again
 
     def target(self) -> str:
@@ -97,5 +97,5 @@ class MinimalCluster(ManagedCluster):
         self._start_scheduler(flag)
 
     def _start_scheduler(self, *flags: str) -> None:
-        self._scheduler = self._mesos.scheduler(*self._flags, *flags)
-        schedulers.healthy(self._scheduler)
+        self._scheduler = self._mesos.start_scheduler(*self._flags, *flags)
+        schedulers.wait_until_healthy(self._scheduler)

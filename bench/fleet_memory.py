@@ -92,7 +92,7 @@ def run_scheduler() -> None:
 def cluster(etcd: Path, folder: Path) -> Iterator[tuple[Client, Callable[[], Census]]]:
     """Start a cluster.  Yield its client, and a function that measures its scheduler."""
     sys.path.insert(0, str(stand.PROJECT))
-    from tests.support.real_zookeeper import shared
+    from tests.support.real_zookeeper import shared_servers
 
     config = folder / "config"
     (folder / "backups").mkdir()
@@ -100,7 +100,10 @@ def cluster(etcd: Path, folder: Path) -> Iterator[tuple[Client, Callable[[], Cen
         admin_port = first_port + stand.ADMIN_OFFSET
         init = (
             *(stand.PROJECT / "bin/etcd-mesos-ctl", "init", config, "-cluster-name=bench"),
-            *(f"-master={mesos.master}", f"-zk-framework-persist={shared(1).url('/bench')}"),
+            *(
+                f"-master={mesos.master}",
+                f"-zk-framework-persist={shared_servers(1).url('/bench')}",
+            ),
             *("-mesos-user=root", "-service-user=root", f"-etcd-bin={etcd}"),
             f"-executor-bin={stand.PROJECT}/bin/etcd-mesos-executor",
             *(f"-backup-url=file://{folder}/backups", f"-scratch-dir={folder}"),

@@ -25,7 +25,7 @@ from tests.adapters.admin.logs_endpoint import PROBE_LOG_LINE, get_json, serve_l
 from tests.adapters.admin.sample_events import NOON, event_texts, member_event
 from tests.adapters.backups.indexed_folder import IndexedFolder
 from tests.adapters.mesos.scripted_master import ScriptedMaster
-from tests.cli.test_logs import DAEMON
+from tests.cli.logging_program import LOGGING_PROGRAM
 from tests.support.waiting import LIMIT
 
 
@@ -56,7 +56,7 @@ def test_a_daemons_log_is_rotated_at_64_mib_and_five_old_files_are_kept(tmp_path
     for name in names:
         (tmp_path / name).write_text(name)
     os.truncate(tmp_path / "daemon.log", 64 << 20)
-    subprocess.run([sys.executable, "-c", DAEMON, tmp_path], check=True, timeout=LIMIT)
+    subprocess.run([sys.executable, "-c", LOGGING_PROGRAM, tmp_path], check=True, timeout=LIMIT)
     assert sorted(os.listdir(tmp_path)) == names
     assert (tmp_path / "daemon.log.5").read_text() == "daemon.log.4"
     assert (tmp_path / "daemon.log.1").stat().st_size == 64 << 20

@@ -25,8 +25,7 @@ from etcdmesos.executor.commands import OwnData, Prepare
 from etcdmesos.executor.model import ExecutorRecord
 from tests.adapters.sandbox.wal_files import FIRST_RECORDS, write_log
 from tests.cluster import make
-from tests.deployment.commands import init
-from tests.deployment.test_init import FLAGS as INIT_FLAGS
+from tests.deployment.commands import INIT_FLAGS, init
 from tests.released.test_repository import FOLDER as REPOSITORY
 from tests.support.free_ports import free_port
 from tests.support.power_cut import durable_writes

@@ -18,7 +18,7 @@ from etcdmesos.simulation.sweep.operations import OPERATIONS, lose_data
 from etcdmesos.simulation.world import World
 from tests.alerts.prometheus import Job, metrics_page
 from tests.cluster.stage import Stage
-from tests.cluster.test_scripts import opening
+from tests.cluster.story_files import opening_directives
 
 CLUSTER = Options(
     seed=1,
@@ -298,16 +298,24 @@ def closed(world):
     world.operator.close()
 
 
-add_story_case("planned_move", opening("restore_of_a_closed_cluster", 1), "at_risk", "degraded")
-add_story_case("uninstall", opening("uninstall", 1), "uninstalled", "uninstalling", minutes=17)
+add_story_case(
+    "planned_move", opening_directives("restore_of_a_closed_cluster", 1), "at_risk", "degraded"
+)
+add_story_case(
+    "uninstall", opening_directives("uninstall", 1), "uninstalled", "uninstalling", minutes=17
+)
 
 
 # Findings while clients can write
 
 add_finding_case = partial(add_story_case, verdict="healthy", phase="healthy")
-add_finding_case("drill_fails", opening("drill_fails", 2), pages="EtcdBackupDoesNotRestore")
 add_finding_case(
-    "drill_cannot_run", opening("drill_cannot_run", 2), tickets="EtcdBackupDoesNotRestore"
+    "drill_fails", opening_directives("drill_fails", 2), pages="EtcdBackupDoesNotRestore"
+)
+add_finding_case(
+    "drill_cannot_run",
+    opening_directives("drill_cannot_run", 2),
+    tickets="EtcdBackupDoesNotRestore",
 )
 SLOW_MEMBER = "given healthy\netcd etcd-1 etcd-2 etcd-3 {}-etcd-2=300\ntick 40"
 add_story_case(
@@ -316,21 +324,25 @@ add_story_case(
 add_story_case(
     "slow_member", SLOW_MEMBER.format("delay"), "at_risk", "healthy", tickets="EtcdSlowMember"
 )
-add_finding_case("open_files", opening("open_files", 2), tickets="EtcdManyOpenFiles")
+add_finding_case("open_files", opening_directives("open_files", 2), tickets="EtcdManyOpenFiles")
 add_story_case(
     "out_of_connections",
-    opening("open_files", 3),
+    opening_directives("open_files", 3),
     "at_risk",
     "healthy",
     tickets="EtcdManyOpenFiles",
 )
-add_finding_case("near_quota", opening("defrag_early", 2), tickets="EtcdNearQuota")
-add_finding_case("no_etcd_user", opening("users_on", 1), tickets="EtcdRefusesItsScheduler")
-add_finding_case("other_etcd", opening("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion")
+add_finding_case("near_quota", opening_directives("defrag_early", 2), tickets="EtcdNearQuota")
+add_finding_case(
+    "no_etcd_user", opening_directives("users_on", 1), tickets="EtcdRefusesItsScheduler"
+)
+add_finding_case(
+    "other_etcd", opening_directives("heal_with_another_etcd", 1), tickets="EtcdOfAnotherVersion"
+)
 EXPIRED = ProxyReport(framework="etcd-c", host="a", listen="a:1", version="1", certificate_expiry=1)
 add_finding_case(
     "proxy_certificate",
-    opening("slow_disk", 1),
+    opening_directives("slow_disk", 1),
     tickets="EtcdProxyNeedsCertificate",
     proxies=[SeenProxy(report=EXPIRED, address="10.0.0.7")],
 )

@@ -16,7 +16,7 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.metrics import Metrics
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.proxies import SeenProxy
-from tests.adapters.admin.test_metrics import PHASES
+from tests.adapters.admin.metric_samples import PHASES
 from tests.support.fetching import PROJECT, server_folder
 
 RULE_FILE = PROJECT / "docs" / "alerts.yaml"

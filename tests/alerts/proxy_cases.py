@@ -12,16 +12,16 @@ from etcdmesos.proxy.status import Status
 from etcdmesos.statemachine.step import TimerFired
 from tests.alerts.prometheus import Job
 from tests.locator.make import cluster
-from tests.proxy.test_controller import STAYS, Stage
+from tests.proxy.driver import STATIC_FRONT, ProxyDriver
 
 
 def proxy_metrics_page(condition=Condition.SERVING, scheduler_failure="", **certificate) -> str:
     """Return the /metrics page of a proxy whose three members are all in `condition`."""
-    stage = Stage(evolve(STAYS, kind=FrontKind.TCP))
-    stage.hear(TimerFired())
-    stage.hear(ClusterFound(cluster=cluster(1, 2, 3), scheduler_failure=scheduler_failure))
+    stage = ProxyDriver(evolve(STATIC_FRONT, kind=FrontKind.TCP))
+    stage.send_event(TimerFired())
+    stage.send_event(ClusterFound(cluster=cluster(1, 2, 3), scheduler_failure=scheduler_failure))
     for endpoint in endpoints_of(stage.model.cluster):
-        stage.hear(MemberChecked(endpoint=endpoint, condition=condition))
+        stage.send_event(MemberChecked(endpoint=endpoint, condition=condition))
     status = Status(model=stage.model, **certificate)
     return ProxyMetrics(lambda: status, "etcd-shop").page("text/plain")[0].decode()
 

@@ -8,12 +8,12 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.availability import State
-from tests.adapters.admin.test_metrics import PHASES
+from tests.adapters.admin.metric_samples import PHASES
 from tests.alerts.cases import CASES, page_shows_state
 from tests.alerts.prometheus import RULE_FILE, Job, assert_alerts, assert_result, promtool
 from tests.alerts.proxy_cases import PROXY_CASES
 from tests.alerts.restart_cases import RESTART_CASES, scrape_timelines
-from tests.docs.test_runbooks import rules
+from tests.docs.documented_alerts import rules
 
 RULES = rules()
 SEVERAL_ACTIVE = "EtcdSeveralSchedulersActive"

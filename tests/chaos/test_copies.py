@@ -9,7 +9,7 @@ import pytest
 
 from tests.chaos import copies
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENT, VERSIONS, binary, etcd_cluster, etcdctl
+from tests.support.real_etcd import ETCDCTL_TIMEOUT_FLAGS, VERSIONS, binary, etcd_cluster, etcdctl
 from tests.support.waiting import until
 
 FIRST, SECOND, UNCOMMITTED = (copies.value("c0", number) for number in range(3))
@@ -31,7 +31,12 @@ def test_checker_reads_only_committed_writes_from_data_directories_and_snapshots
         # A second voter that never starts takes the quorum away.
         absent = f"--peer-urls=http://127.0.0.1:{free_port()}"
         etcdctl(version, leader.client_url, "member", "add", "m1", absent)
-        put = [binary(version, "etcdctl"), f"--endpoints={leader.client_url}", *PATIENT, "put"]
+        put = [
+            binary(version, "etcdctl"),
+            f"--endpoints={leader.client_url}",
+            *ETCDCTL_TIMEOUT_FLAGS,
+            "put",
+        ]
         with subprocess.Popen([*put, "k", UNCOMMITTED], stderr=subprocess.DEVNULL) as waiting:
             [log] = (data / "member" / "wal").glob("*.wal")
             until(lambda: UNCOMMITTED.encode() in log.read_bytes(), "the log has the proposal")

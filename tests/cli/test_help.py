@@ -9,7 +9,7 @@ import pytest
 
 from etcdmesos.cli import ctl, scheduler_flags
 from etcdmesos.cli.flags import WIDTH, parse, positional_name
-from tests.docs.test_shown_commands import FLAGS
+from tests.docs.program_flags import FLAGS
 
 
 def example_in(text):

@@ -23,4 +23,6 @@ def bootstraps_on_offers(stage: Stage) -> bool:
 def acts_on_origin_flag(stage: Stage) -> bool:
     """Let a second pass, and return whether the scheduler has acted on -restore-from or -adopt."""
     stage.play("tick 1")
-    return any(isinstance(command, (c.CheckBackup, c.FindOutsiders)) for command in stage.asked)
+    return any(
+        isinstance(command, (c.CheckBackup, c.FindOutsiders)) for command in stage.issued_commands
+    )

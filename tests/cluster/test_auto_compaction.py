@@ -24,7 +24,7 @@ REPLACE_ETCD_3 = """\
 
 def launched_options(stage: Stage) -> list[tuple[str, ...]]:
     """Return the etcd options of each task launched so far."""
-    launches = [command for command in stage.asked if isinstance(command, Launch)]
+    launches = [command for command in stage.issued_commands if isinstance(command, Launch)]
     tasks = [task for launch in launches for task in launch.tasks]
     return [MemberSpec.from_json(task.data).options for task in tasks]
 

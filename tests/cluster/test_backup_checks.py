@@ -33,7 +33,7 @@ from etcdmesos.units import iso
 from tests.adapters.backups.places import PLACES, target_of
 from tests.cluster import backed_up
 from tests.cluster.stage import Stage
-from tests.cluster.test_scripts import blocks
+from tests.cluster.story_files import story_blocks
 
 pytestmark = pytest.mark.ci
 
@@ -87,7 +87,9 @@ class BackupSite(Stage):
 
     def feed(self, event, label="", quiet=False):
         if isinstance(event, e.BackupVerified):
-            *_, upload = (command for command in self.asked if isinstance(command, c.PrepareUpload))
+            *_, upload = (
+                command for command in self.issued_commands if isinstance(command, c.PrepareUpload)
+            )
             if upload.public_keys:
                 encryption = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
                 event = evolve(
@@ -429,7 +431,7 @@ def test_many_old_backups_do_not_slow_down_the_scheduler(site):
 
 def test_a_former_members_data_is_backed_up_again_if_its_backup_is_lost():
     stage, story = Stage(), (Path(__file__).parent / "scripts/leftover_makes_room.txt").read_text()
-    for directives, _ in list(blocks(story))[1:3]:  # a reseed, and its backups
+    for directives, _ in list(story_blocks(story))[1:3]:  # a reseed, and its backups
         stage.play(directives)
     stage.play("running etcd-2\nreport etcd-2 held commit=47 snapshot=47\ntick 2")
     stage.play("backup opened\nbackup sent revision=137\nbackup counted")

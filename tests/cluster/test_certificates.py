@@ -118,7 +118,7 @@ def test_the_member_spec_has_tls_fields_only_if_tls_is_on(stage) -> None:
     plain = Stage()
     plain.play("given started")
     for cluster, secure in ((stage, True), (plain, False)):
-        [launch, *_] = [c for c in cluster.asked if type(c).__name__ == "Launch"]
+        [launch, *_] = [c for c in cluster.issued_commands if type(c).__name__ == "Launch"]
         spec = json.loads(launch.tasks[0].data)
         assert (spec["scheme"], "members_name" in spec) == (
             ("https", True) if secure else ("http", False)
@@ -195,7 +195,9 @@ def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
     stage.settings = make.settings(tls=tls, run_mode=RunMode.REBUILD)
     for line in ("start", "record none", "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1", "tick 1"):
         stage.play(line)
-    list_commands = [command for command in stage.asked if isinstance(command, ListMembers)]
+    list_commands = [
+        command for command in stage.issued_commands if isinstance(command, ListMembers)
+    ]
     assert list_commands[-1].client_url.startswith("https:" if tls else "http:")
     assert [m.has_optional_tls for m in stage.model.record.members] == [tls is not None] * 3
 

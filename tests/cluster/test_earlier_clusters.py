@@ -37,7 +37,11 @@ def list_earlier_backup(
 
 
 def marked_uninstalled(stage: Stage) -> set[str]:
-    return {command.origin for command in stage.asked if isinstance(command, c.MarkUninstalled)}
+    return {
+        command.origin
+        for command in stage.issued_commands
+        if isinstance(command, c.MarkUninstalled)
+    }
 
 
 @pytest.mark.parametrize("owner", [OWN_FRAMEWORK, ""])

@@ -21,7 +21,7 @@ def test_executors_get_the_proxy_variables_only_if_backups_are_on():
             backups = evolve(settings.backups, environment=PROXY)
             stage.model = evolve(stage.model, settings=evolve(settings, backups=backups))
         stage.play("offers a b c")
-        [launch] = [command for command in stage.asked if isinstance(command, Launch)][:1]
+        [launch] = [command for command in stage.issued_commands if isinstance(command, Launch)][:1]
         tool = (TOOL_VARIABLE, "etcdutl cd http://x/u")
         environments = {task.environment for task in launch.tasks}
         assert environments == {(SERVE_WHEN_DRAINED, tool, *expected)}

@@ -6,9 +6,9 @@ from attrs import evolve
 from tests.cluster import make
 from tests.cluster.example_records import COMPLETED_RESEED
 from tests.cluster.stage import Stage
-from tests.cluster.test_scripts import opening
+from tests.cluster.story_files import opening_directives
 
-RESEED = opening("leftover_after_a_power_cut", 1)
+RESEED = opening_directives("leftover_after_a_power_cut", 1)
 
 
 @pytest.mark.parametrize(("size", "target"), [(7, 7), (8, 3)])
@@ -36,13 +36,13 @@ def test_an_adopted_cluster_has_at_most_seven_members(size, adopted):
             "reseeds",
             evolve(COMPLETED_RESEED, generation=1, revision=1),
         ),
-        ("restore_auto", 2, "restores", make.restored(1, "etcd-1")),
-        ("set_back", 99, "restores", make.restored(1, "etcd-1")),
+        ("restore_auto", 2, "restores", make.completed_restore(1, "etcd-1")),
+        ("set_back", 99, "restores", make.completed_restore(1, "etcd-1")),
     ],
     ids=["reseed", "restore", "rollback"],
 )
 def test_the_eleventh_recovery_displaces_the_oldest_from_the_record(script, blocks, field, entry):
-    setup, recovery = opening(script, blocks).split("\n", 1)
+    setup, recovery = opening_directives(script, blocks).split("\n", 1)
     stage = Stage()
     stage.play(setup)
     earlier = tuple(evolve(entry, at=float(number)) for number in range(10))
@@ -71,4 +71,7 @@ def test_a_snapshot_is_copied_from_a_volume_only_if_it_fits_half_of_the_sandbox(
     stage.play(RESEED.replace("given launched", "given launched role=etcd volume=4096 disk=1024"))
     stage.play("running etcd-2\nreport etcd-2 held commit=47")
     stage.play(f"report etcd-2 held commit=47 snapshot=47 size={(512 << 20) + excess}")
-    assert any(b"leftover.db" in getattr(sent, "data", b"") for sent in stage.asked) == copied
+    assert (
+        any(b"leftover.db" in getattr(sent, "data", b"") for sent in stage.issued_commands)
+        == copied
+    )

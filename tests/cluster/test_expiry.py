@@ -86,20 +86,24 @@ class ExpiringCluster(Stage):
         """End the killed task, start the next one, and assert that it uses the same data."""
         volume = f":volume={name}" if self.settings.volumes else ""
         self.play(f"killed {name}\noffers {AGENTS[name]}{volume}")
-        [task] = [sent for sent in self.asked if isinstance(sent, c.Launch)][-1].tasks
+        [task] = [sent for sent in self.issued_commands if isinstance(sent, c.Launch)][-1].tasks
         assert (task.id, MemberSpec.from_json(task.data).data_from) == (f"{name}-2", f"/{name}")
         self.play(f"starting {task.id}")
 
     def killed_members(self) -> list[str]:
         return list(
             dict.fromkeys(
-                command.task_id[:-2] for command in self.asked if isinstance(command, c.Kill)
+                command.task_id[:-2]
+                for command in self.issued_commands
+                if isinstance(command, c.Kill)
             )
         )
 
     def members_asked_to_renew(self) -> set[str]:
         sent = (
-            decode(command.data) for command in self.asked if isinstance(command, c.SendMessage)
+            decode(command.data)
+            for command in self.issued_commands
+            if isinstance(command, c.SendMessage)
         )
         return {
             order.task_id[:-2]

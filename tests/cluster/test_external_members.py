@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.migration.members import new_external_member, updated_from_member_list
-from tests.cluster.stage_moving import listed
+from tests.cluster.stage_moving import external_member_entry
 
 
 @pytest.mark.parametrize(
@@ -23,7 +23,7 @@ def test_an_external_member_is_contacted_at_a_reachable_client_url(
     peer: str, clients: tuple[str, ...], expected_url: str
 ) -> None:
     """etcd's default client URL, http://localhost:2379, works only on its own machine."""
-    entry = evolve(listed("x"), peer_urls=(peer,), client_urls=clients)
+    entry = evolve(external_member_entry("x"), peer_urls=(peer,), client_urls=clients)
     member = updated_from_member_list(
         advance_member(new_external_member("x", (peer,), 1), "launched"), entry
     )

@@ -104,7 +104,7 @@ def test_retention_never_deletes_the_backup_needed_to_undo_a_restore() -> None:
     stage = stage_after("given healthy backups=yes keep=1")
     undo_backup, other = backed_up.name_at(2 * DAY), backed_up.name_at(3 * DAY)
     record = evolve(
-        stage.model.record, restores=(make.restored(1, "etcd-1", undo_backup=undo_backup),)
+        stage.model.record, restores=(make.completed_restore(1, "etcd-1", undo_backup=undo_backup),)
     )
     catalogue = backed_up.catalogue(ages=(60.0, DAY, 2 * DAY, 3 * DAY))
     model = evolve(stage.model, record=record)
@@ -150,7 +150,7 @@ def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(re
         "running other-1",
         f"copy other-1 revision={revision}",
     )
-    assert any(isinstance(command, Kill) for command in stage.asked) is killed
+    assert any(isinstance(command, Kill) for command in stage.issued_commands) is killed
 
 
 def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_quorum() -> None:

@@ -34,7 +34,9 @@ def container_after_failure(stage: Stage, task: str, **status_data: str) -> Cont
     stage.play("etcd etcd-2 etcd-3")
     stage.feed(TaskUpdated(status=make.status(task, TaskState.FAILED, uuid="u", data=data)))
     stage.play("tick 5\noffers a")
-    (launched,) = [command for command in stage.asked if isinstance(command, Launch)][-1].tasks
+    (launched,) = [command for command in stage.issued_commands if isinstance(command, Launch)][
+        -1
+    ].tasks
     assert launched.id > task
     return launched.container
 

@@ -13,7 +13,7 @@ from etcdmesos.cluster.state.settings import ReseedPolicy
 from tests.cluster import backed_up
 from tests.cluster.earlier_cluster import EARLIER_ORIGIN, OWN_FRAMEWORK
 from tests.cluster.setups import stage_after
-from tests.cluster.test_scripts import opening
+from tests.cluster.story_files import opening_directives
 
 RESTART = """\
     start
@@ -118,7 +118,9 @@ def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OWN_FRAMEWO
 
 
 def rebuilt_scheduler():
-    script = opening("rebuild_wiped", 99).replace("=rebuild", "=rebuild backups=yes keep=1")
+    script = opening_directives("rebuild_wiped", 99).replace(
+        "=rebuild", "=rebuild backups=yes keep=1"
+    )
     stage = stage_after(script)
     assert stage.model.phase == "healthy"
     return stage
@@ -185,5 +187,7 @@ def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
         restored etcd-1
         report etcd-1 seeded
         tick 2""")
-    [upload] = (command for command in stage.asked if isinstance(command, c.PrepareUpload))
+    [upload] = (
+        command for command in stage.issued_commands if isinstance(command, c.PrepareUpload)
+    )
     assert upload.public_keys == (STRICT.public_keys if owner == OWN_FRAMEWORK else ())

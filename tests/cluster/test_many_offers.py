@@ -127,7 +127,7 @@ def test_only_a_cluster_that_has_members_subscribes_with_offers_suppressed() -> 
         tick 2
         start
         record stored""")
-    subscriptions = [command for command in stage.asked if isinstance(command, Subscribe)]
+    subscriptions = [command for command in stage.issued_commands if isinstance(command, Subscribe)]
     assert [command.suppressed for command in subscriptions] == [False, True, True]
 
 

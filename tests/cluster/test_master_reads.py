@@ -39,9 +39,11 @@ def new_cluster(name: str = "etcd-c") -> Stage:
 def test_a_cluster_without_room_reads_only_the_agents_and_backs_off() -> None:
     stage = Stage()
     stage.play("given healthy\nresize 4")
-    stage.asked.clear()
+    stage.issued_commands.clear()
     assert len(answer_reads(stage, make.master_state(), ticks=8, seconds=200)) == 3
-    assert all(read.agents_only for read in stage.asked if isinstance(read, ReadMasterState))
+    assert all(
+        read.agents_only for read in stage.issued_commands if isinstance(read, ReadMasterState)
+    )
 
 
 def test_an_interruption_of_the_search_for_room_keeps_the_backoff() -> None:
@@ -77,5 +79,5 @@ def test_an_old_state_is_read_again_before_a_cluster_that_was_blocked_starts() -
     answer_reads(stage, make.master_state(others={"fw-1": ()}), ticks=60, seconds=10)
     stage.model = evolve(stage.model, record=record)
     assert "read the master's state" in stage.play("offers a b c")
-    assert not any(isinstance(command, Launch) for command in stage.asked)
+    assert not any(isinstance(command, Launch) for command in stage.issued_commands)
     assert "launch" in stage.play("state\noffers a b c")

@@ -41,7 +41,7 @@ def test_a_voter_that_was_added_by_hand_to_a_cluster_of_one_is_named() -> None:
         tick 10""")
     assert any(
         isinstance(command, SendMessage) and b"with_members" in command.data
-        for command in stage.asked
+        for command in stage.issued_commands
     )
     assert stage.etcd is not None
     report = CopyReport(task_id="etcd-1-1", epoch=1, generation=1, members=stage.etcd.members)

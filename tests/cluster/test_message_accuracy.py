@@ -10,7 +10,7 @@ from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
 from tests.cluster.setups import model_and_time_after
 from tests.cluster.stage_history import StageWithHistory
-from tests.cluster.test_scripts import opening
+from tests.cluster.story_files import opening_directives
 
 RESTARTING = """\
     given healthy
@@ -29,8 +29,11 @@ def events_after(story: str) -> list[dict]:
     ("story", "cause"),
     [
         ("given healthy\nfailed etcd-2", r"etcd-2 on host-b is dead \(.*\)"),
-        (opening("restore_of_a_closed_cluster", 1), "a planned move restored the backup of .*"),
-        (opening("defrag", 1), r"etcd has raised NOSPACE for etcd-\d on host-\w"),
+        (
+            opening_directives("restore_of_a_closed_cluster", 1),
+            "a planned move restored the backup of .*",
+        ),
+        (opening_directives("defrag", 1), r"etcd has raised NOSPACE for etcd-\d on host-\w"),
         (
             """\
             given healthy size=1
@@ -41,7 +44,7 @@ def events_after(story: str) -> list[dict]:
             "etcd-1 on host-a is being defragmented",
         ),
         (
-            opening("defrag_large", 1) + "\nfailed etcd-3\ntick 20",
+            opening_directives("defrag_large", 1) + "\nfailed etcd-3\ntick 20",
             r"etcd-3 on host-c is dead \(.*\); etcd-2 on host-b is being defragmented",
         ),
         (

@@ -38,7 +38,7 @@ def memory_after_failure(reason: str, offered: str) -> float:
     failure = make.status("etcd-1-1", TaskState.FAILED, uuid="u", reason=reason)
     stage.feed(TaskUpdated(status=failure))
     stage.play(f"offers a:{offered}")
-    task = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks[0]
+    task = next(c for c in reversed(stage.issued_commands) if isinstance(c, Launch)).tasks[0]
     stage.play("""\
         starting etcd-1-2
         running etcd-1-2 sandbox=/1
@@ -60,7 +60,9 @@ def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options
         running etcd-1 etcd-2 etcd-3 reconciled
         state""")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
-    launched = [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-3:]
+    launched = [task for c in stage.issued_commands if isinstance(c, Launch) for task in c.tasks][
+        -3:
+    ]
     for task in launched:
         assert "--experimental-x=1" in MemberSpec.from_json(task.data).options
         assert "--x=1" not in MemberSpec.from_json(task.data).options
@@ -114,7 +116,7 @@ def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
         etcd {members}
         tick 2""")
     stage.play("failed etcd-1\noffers a")
-    (task,) = next(c for c in reversed(stage.asked) if isinstance(c, Launch)).tasks
+    (task,) = next(c for c in reversed(stage.issued_commands) if isinstance(c, Launch)).tasks
     assert (task.id, task.user) == ("etcd-1-2", "old")
     assert stage.model is not None
     wanted = current_launch_config(stage.model.record, stage.model.settings)
@@ -253,7 +255,9 @@ def cluster_after_power_cut() -> Stage:
 
 
 def last_launched_tasks(stage: Stage, count: int) -> list[Task]:
-    return [task for c in stage.asked if isinstance(c, Launch) for task in c.tasks][-count:]
+    return [task for c in stage.issued_commands if isinstance(c, Launch) for task in c.tasks][
+        -count:
+    ]
 
 
 def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_current_etcd() -> None:

@@ -27,7 +27,7 @@ from tests.cluster import make
 RESERVED: Json = {"role": "etcd", "reservations": [{"role": "etcd", "type": "STATIC"}]}
 REVOCABLE: Json = {"role": "*", "revocable": {}}
 VOLUME: Json = {"role": "etcd", "disk": {"persistence": {"id": "v"}}}
-TAGS: tuple[Json, ...] = (make.PLAIN, make.PLAIN, RESERVED, REVOCABLE, VOLUME)
+TAGS: tuple[Json, ...] = (make.UNRESERVED_TAGS, make.UNRESERVED_TAGS, RESERVED, REVOCABLE, VOLUME)
 
 amounts = {
     "cpus": st.sampled_from([0.1, 0.4, 0.5, 1.0, 1.5, 2.0, 4.0]),
@@ -253,7 +253,7 @@ def test_reserved_resources_are_taken_first() -> None:
     (place,) = choose_placements([roomy], 1, make.settings())
     taken = scalar_totals((*place.resources, *place.executor_resources))
     assert taken[resource_key(reserved)] == 400
-    assert taken["cpus", repr(sorted(make.PLAIN.items()))] == 600
+    assert taken["cpus", repr(sorted(make.UNRESERVED_TAGS.items()))] == 600
 
 
 @pytest.mark.parametrize(

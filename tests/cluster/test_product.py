@@ -37,7 +37,7 @@ from etcdmesos.statemachine.testing import faulty_world
 from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
-from tests.cluster.stage_moving import discovered_member, listed
+from tests.cluster.stage_moving import discovered_member, external_member_entry
 
 WITHOUT_QUORUM = """\
     given healthy
@@ -538,7 +538,7 @@ def sample_events(model: Model) -> Iterator[Event]:
     for text in ("", "x=http://x:2380", "x=nonsense", "nonsense"):
         yield e.MoveOutAsked(number=1, member=text)
     for names in ((), ("a",), ("a", "b", "c")):
-        members = tuple(discovered_member(listed(name), "a") for name in names)
+        members = tuple(discovered_member(external_member_entry(name), "a") for name in names)
         yield e.OutsidersFound(cluster=FoundCluster(cluster_id="c1", members=members))
     for member in ("", "etcd-1", "etcd-77"):
         yield e.ReseedAsked(number=1, member=member)

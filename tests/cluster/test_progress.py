@@ -7,13 +7,15 @@ import pytest
 
 from etcdmesos.cluster.status.progress import progress_of
 from tests.cluster.stage import Stage
-from tests.cluster.test_scripts import blocks
+from tests.cluster.story_files import story_blocks
 
 
 def progress_in(name):
     """Yield the progress after each block of the script `name`."""
     stage = Stage()
-    for directives, expected in blocks((Path(__file__).parent / f"scripts/{name}.txt").read_text()):
+    for directives, expected in story_blocks(
+        (Path(__file__).parent / f"scripts/{name}.txt").read_text()
+    ):
         if expected is None:
             continue
         stage.play("\n".join(line for line in directives.splitlines() if not line.startswith("#")))

@@ -342,7 +342,7 @@ def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features
     def unknown_fields(kind: str, written: dict[str, Any]) -> set[str]:
         return written.keys() - {name.rstrip("=") for name in kinds[kind]["takes"]}
 
-    restored = make.restored(
+    restored = make.completed_restore(
         1,
         "etcd-1",
         former_data_locations=("etcd-1 on a in /sandbox",),

@@ -25,7 +25,7 @@ SCHEMA_4_BYTES, SCHEMA_5_BYTES = (
     (DATA / "records" / f"schema-{n}.json").read_bytes() for n in (4, 5)
 )
 EMPTY_RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
-COMPLETED_RESTORE = make.restored(1, "etcd-1")
+COMPLETED_RESTORE = make.completed_restore(1, "etcd-1")
 ROLLBACK = evolve(FULL_RECORD.reseed, details=RestoreDetails())
 
 

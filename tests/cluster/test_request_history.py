@@ -8,15 +8,15 @@ import pytest
 
 from etcdmesos.cluster.status.entry import HistoryKind
 from tests.cluster.stage_history import StageWithHistory
-from tests.cluster.test_scripts import SCRIPTS, blocks
+from tests.cluster.story_files import STORY_PATHS, story_blocks
 
 
 @cache
 def request_entries(script: str) -> list[str]:
     """Run the script, and return its history entries about operator requests."""
-    (path,) = (path for path in SCRIPTS if path.stem == script)
+    (path,) = (path for path in STORY_PATHS if path.stem == script)
     stage = StageWithHistory()
-    for head, expected in blocks(path.read_text(encoding="utf-8")):
+    for head, expected in story_blocks(path.read_text(encoding="utf-8")):
         if expected is not None:
             stage.play("\n".join(line for line in head.splitlines() if not line.startswith("#")))
     events = [entry.event for entry in stage.events.since(None)[0]]

@@ -32,7 +32,7 @@ def start_rollout(before: str, after: str) -> Stage:
 def resources_of(stage: Stage, task_id: str) -> tuple[Resource, ...]:
     tasks = {
         task.id: task
-        for command in stage.asked
+        for command in stage.issued_commands
         if isinstance(command, Launch)
         for task in command.tasks
     }

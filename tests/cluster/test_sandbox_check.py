@@ -15,22 +15,26 @@ def cluster_after_member_exit(name: str = "etcd-3", options: str = "") -> Stage:
     stage = Stage()
     stage.play(f"given healthy {options}\nagents-list-sandboxes")
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/s\ntick 0.1")
-    stage.asked.clear()
+    stage.issued_commands.clear()
     stage.play(f"failed {name}")
     return stage
 
 
 def launches_and_removals(stage: Stage) -> list[str]:
     launched = [
-        f"launch {command.tasks[0].id}" for command in stage.asked if isinstance(command, c.Launch)
+        f"launch {command.tasks[0].id}"
+        for command in stage.issued_commands
+        if isinstance(command, c.Launch)
     ]
     return launched + [
-        f"remove {command.member}" for command in stage.asked if isinstance(command, c.RemoveMember)
+        f"remove {command.member}"
+        for command in stage.issued_commands
+        if isinstance(command, c.RemoveMember)
     ]
 
 
 def sandbox_listings(stage: Stage) -> list[c.ListSandbox]:
-    return [command for command in stage.asked if isinstance(command, c.ListSandbox)]
+    return [command for command in stage.issued_commands if isinstance(command, c.ListSandbox)]
 
 
 def test_a_failed_member_whose_sandbox_has_no_data_is_removed_instead_of_relaunched():
@@ -111,7 +115,7 @@ def interrupted_bootstrap() -> Stage:
         gone etcd-1 etcd-2 etcd-3 reconciled
         etcd
         tick 10""")
-    stage.asked.clear()
+    stage.issued_commands.clear()
     return stage
 
 

@@ -51,7 +51,8 @@ def test_the_nospace_alarm_replaces_the_quota_warning() -> None:
 
 def test_nothing_is_defragmented_unless_auto_defrag_is_enabled() -> None:
     assert not any(
-        isinstance(command, Defragment) for command in cluster_with_sizes([(900, 100)] * 6).asked
+        isinstance(command, Defragment)
+        for command in cluster_with_sizes([(900, 100)] * 6).issued_commands
     )
 
 

@@ -24,7 +24,7 @@ from etcdmesos.backups.manifest import origin_of
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.record import Origin, Record
-from tests.adapters.etcd.test_tls_limits import IP_CONSTRAINTS, make_certificate
+from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, make_certificate
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import (
     CURRENT_USER_FLAG,

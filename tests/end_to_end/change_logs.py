@@ -19,7 +19,7 @@ from tests.end_to_end.schedulers import SLOW_POLL_SECONDS
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer
 from tests.support.age_keys import Key
-from tests.support.real_etcd import PATIENCE
+from tests.support.real_etcd import REQUEST_TIMEOUT
 
 ONLY_ROOT = Users(4, enabled=True)
 rpc = etcd3.etcdrpc
@@ -38,8 +38,8 @@ class ClusterState:
 def read_state(client: Any, revision: int) -> ClusterState:
     """Read the cluster's keys and their hash at `revision`.  0 stands for the current revision."""
     all_keys = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-    entries = list(client.kvstub.Range(all_keys, PATIENCE).kvs)
-    hashed = client.maintenancestub.HashKV(rpc.HashKVRequest(revision=revision), PATIENCE)
+    entries = list(client.kvstub.Range(all_keys, REQUEST_TIMEOUT).kvs)
+    hashed = client.maintenancestub.HashKV(rpc.HashKVRequest(revision=revision), REQUEST_TIMEOUT)
     return ClusterState(revision=revision, hash=hashed.hash, entries=entries)
 
 

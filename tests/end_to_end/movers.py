@@ -22,7 +22,7 @@ from tests.end_to_end.killing import kill_scheduler_at_each_step
 from tests.end_to_end.schedulers import running_stand
 from tests.end_to_end.stand import until
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, binary, enable_users
+from tests.support.real_etcd import REQUEST_TIMEOUT, binary, enable_users
 
 MEMBERS_TLS_NAME = members_name("etcd-mycluster")
 """The TLS name that all members share.  A gRPC channel to several members can verify no other."""
@@ -117,7 +117,9 @@ class ExternalMembers:
     def leader(self, url: str) -> str:
         """Return the leader that the member at `url` reports, or "" if it does not respond."""
         try:
-            return GrpcGateway(url, PATIENCE, tls_identity=self.tls_identity()).status().leader
+            return (
+                GrpcGateway(url, REQUEST_TIMEOUT, tls_identity=self.tls_identity()).status().leader
+            )
         except GatewayError:
             return ""
 
@@ -130,7 +132,7 @@ class ExternalMembers:
     def cluster_ids(self, urls: list[str]) -> set[str]:
         """Return the cluster IDs that the members at `urls` report."""
         return {
-            GrpcGateway(url, PATIENCE, tls_identity=self.tls_identity()).status().cluster_id
+            GrpcGateway(url, REQUEST_TIMEOUT, tls_identity=self.tls_identity()).status().cluster_id
             for url in urls
         }
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.end_to_end.commands import execute
 from tests.end_to_end.stand import BIN, Daemon
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, binary, timeouts
+from tests.support.real_etcd import REQUEST_TIMEOUT, binary, timeouts
 from tests.support.waiting import LIMIT, TimedOut
 
 
@@ -32,12 +32,12 @@ class Proxy:
             *flags,
         )
 
-    def command(self, *arguments: str, seconds: float = PATIENCE) -> list[str]:
+    def command(self, *arguments: str, seconds: float = REQUEST_TIMEOUT) -> list[str]:
         """Return an etcdctl command line that uses the proxy and times out after `seconds`."""
         return [self._etcdctl, f"--endpoints={self.address}", *timeouts(seconds), *arguments]
 
     def etcdctl(
-        self, *arguments: str, seconds: float = PATIENCE
+        self, *arguments: str, seconds: float = REQUEST_TIMEOUT
     ) -> subprocess.CompletedProcess[str]:
         return execute(*self.command(*arguments, seconds=seconds))
 

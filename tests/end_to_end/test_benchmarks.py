@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests.chaos import apart
-from tests.docs.test_links import ROOT
+from tests.docs.manual_pages import ROOT
 from tests.support import real_mesos
 from tests.support.gray_failures import slow_disk_blocker
 from tests.support.real_etcd import VERSIONS, binary

@@ -16,7 +16,7 @@ from tests.end_to_end.json_api import keys, put
 from tests.end_to_end.stand import until
 from tests.end_to_end.volumes import VOLUME_FLAGS
 from tests.support.authorities import Ca
-from tests.support.real_etcd import PATIENCE
+from tests.support.real_etcd import REQUEST_TIMEOUT
 from tests.support.waiting import LIMIT
 
 SHORTEST_LIFETIME = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
@@ -43,9 +43,9 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
         original_pids = cluster.etcd_pids()
         with (
             cluster.writing(
-                name="steady", timeout=PATIENCE, writes_per_connection=math.inf
+                name="steady", timeout=REQUEST_TIMEOUT, writes_per_connection=math.inf
             ) as steady,
-            cluster.writing(name="reconnecting", timeout=PATIENCE, rate=1) as reconnecting,
+            cluster.writing(name="reconnecting", timeout=REQUEST_TIMEOUT, rate=1) as reconnecting,
         ):
             for _ in range(renewals):
                 serials = {address: _serial(address) for address in addresses}

@@ -35,7 +35,7 @@ from tests.end_to_end.schedulers import member_names
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import KEY_PREFIX, Writer, connect_client
 from tests.support.age_keys import Key
-from tests.support.real_etcd import PATIENCE, EtcdProcess, binary, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdProcess, binary, etcd_cluster
 from tests.support.waiting import LIMIT
 
 LOG_INTERVAL = 10.0
@@ -44,7 +44,9 @@ rpc = etcd3.etcdrpc
 
 
 def users_of(client: Any) -> set[str]:
-    return set(rpc.AuthStub(client.channel).UserList(rpc.AuthUserListRequest(), PATIENCE).users)
+    return set(
+        rpc.AuthStub(client.channel).UserList(rpc.AuthUserListRequest(), REQUEST_TIMEOUT).users
+    )
 
 
 def move_leader(cluster: RealCluster) -> None:
@@ -52,7 +54,7 @@ def move_leader(cluster: RealCluster) -> None:
     [leader] = (member for member in before["members"] if member["leader"])
     other = next(member for member in before["members"] if not member["leader"])
     user = EtcdUser(lambda: ("root", "secret"))
-    gateway = Gateway(leader["clientURL"], PATIENCE, user, cluster.identity)
+    gateway = Gateway(leader["clientURL"], REQUEST_TIMEOUT, user, cluster.identity)
 
     def try_move() -> bool:
         with suppress(GatewayError):  # the leadership may have moved already
@@ -118,7 +120,7 @@ def _create_restore_points(
     with cluster.client() as client:
         writer.wait_for(400)
         request = rpc.AuthUserAddRequest(name="shop", password="secret")
-        rpc.AuthStub(client.channel).UserAdd(request, PATIENCE)
+        rpc.AuthStub(client.channel).UserAdd(request, REQUEST_TIMEOUT)
     base = wait_for_backup_with(cluster, Users(ONLY_ROOT.revision + 1, enabled=True))
 
     move_leader(cluster)

@@ -29,7 +29,7 @@ def start_site(stand: Stand, name: str, *flags: str, **options: Any) -> RealClus
     folder = stand.folder / name
     (folder / "backups").mkdir(parents=True)
     flags = (
-        f"-zk-framework-persist={real_zookeeper.shared(1).url(f'/{stand.folder.name}-{name}')}",
+        f"-zk-framework-persist={real_zookeeper.shared_servers(1).url(f'/{stand.folder.name}-{name}')}",
         f"-backup-url=file://{folder}/backups",
         *(SESSION_FLAG, CHEAP_LOGINS, user_flag(folder), "-artifact-port=0"),
         *("-probe-interval-seconds=2", "-backup-drill-interval=0", *flags),

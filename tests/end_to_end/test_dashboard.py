@@ -15,13 +15,13 @@ from tests.end_to_end.stand import BIN, etcd_mesos_local, get, until
 from tests.support.browser import browser, needs_browser
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import binary
-from tests.support.real_zookeeper import shared
+from tests.support.real_zookeeper import shared_servers
 
 
 @needs_browser
 def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
     """When the active scheduler is killed, the page keeps working and offers commands."""
-    record = f"-zk-framework-persist={shared(1).url('/dashboard')}"
+    record = f"-zk-framework-persist={shared_servers(1).url('/dashboard')}"
     flags = (record, SESSION_FLAG)
     with running_stand(tmp_path / "run") as stand, browser(tmp_path / "profile") as window:
         leader = stand.start_scheduler(*flags, artifact_port=0)
@@ -32,13 +32,13 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
         window.wait(ELEMENT_SHOWS.format("standby"), leader.admin)
         window.wait(ELEMENT_SHOWS.format("state"), "Clients can write: 3 members")
         window.wait("document.querySelectorAll('#members .good').length === 3")
-        window.look(width=390)
-        window.picture(tmp_path / "standby.png")
+        window.set_viewport(width=390)
+        window.save_screenshot(tmp_path / "standby.png")
         leader.kill()
         window.wait(ELEMENT_SHOWS.format("actions"), "Resize")
         window.wait(ELEMENT_SHOWS.format("state"), "Clients can write: 3 members")
         assert window.run("return document.getElementById('standby').innerText") == ""
-        window.picture(tmp_path / "leader.png")
+        window.save_screenshot(tmp_path / "leader.png")
 
 
 @needs_browser
@@ -64,7 +64,7 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         call(url, "/v3/kv/put", {**lock, "value": to_base64("former")})
         written = time.time()
         until(lambda: logged_until() > written + 8, "there is a window to click in", 0.5)
-        window.look()
+        window.set_viewport()
         window.open(f"http://{admin}/")
         window.wait("document.querySelector('.restore path')")
         # The timeline shows one minute, so each second moves a backup by more than its width.
@@ -81,7 +81,7 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         window.wait(ELEMENT_SHOWS.format("dialog"), "review the leased keys, then confirm again")
         assert window.texts(".leases code") == ["/key<b>lock</b>"]
         assert status()["restore"] is None
-        window.picture(tmp_path / "leases.png")
+        window.save_screenshot(tmp_path / "leases.png")
         window.run("document.querySelector('[name=without_leased]').click()")
         window.wait(ELEMENT_SHOWS.format("dialog"), "Leased keys that would be deleted")
         window.wait(ELEMENT_SHOWS.format("dialog"), "two holders at the same time")

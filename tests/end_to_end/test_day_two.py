@@ -35,7 +35,7 @@ from tests.end_to_end.schedulers import (
 from tests.end_to_end.stand import until
 from tests.end_to_end.writer import Writer
 from tests.support import real_mesos
-from tests.support.real_etcd import PATIENCE, binary
+from tests.support.real_etcd import REQUEST_TIMEOUT, binary
 
 
 def last_line(output: str) -> str:
@@ -52,7 +52,7 @@ def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) ->
     ):
         proxy.put("key", "ready")
         follower = next(m["name"] for m in cluster.stats()["members"] if not m["leader"])
-        with Writer([proxy.url], rate=100, threads=6, timeout=PATIENCE) as writer:
+        with Writer([proxy.url], rate=100, threads=6, timeout=REQUEST_TIMEOUT) as writer:
             cluster.ctl("replace", follower, "-wait")
             cluster.ctl("defrag")
             cluster.ctl("resize", "1", "-wait")

@@ -21,7 +21,7 @@ from tests.end_to_end.schedulers import (
     wait_until_healthy,
 )
 from tests.end_to_end.stand import etcd_process, get, on_each_etcd, until
-from tests.support.real_etcd import PATIENT, binary, enable_users, etcdctl
+from tests.support.real_etcd import ETCDCTL_TIMEOUT_FLAGS, binary, enable_users, etcdctl
 
 SIZE = 3
 QUOTA = 4_000_000
@@ -36,7 +36,7 @@ def fill_until_nospace(version: str, endpoints: str, user: str) -> None:
 
     def etcdctl(*arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [*command, *PATIENT, *arguments],
+            [*command, *ETCDCTL_TIMEOUT_FLAGS, *arguments],
             input=stdin,
             capture_output=True,
             text=True,

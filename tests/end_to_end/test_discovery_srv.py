@@ -23,7 +23,7 @@ from tests.cluster import make
 from tests.end_to_end.stand import etcd_mesos_local, state_after_startup
 from tests.support.free_ports import free_port
 from tests.support.mesos_dns import DnsServer, srv_records, target
-from tests.support.real_etcd import PATIENCE, PATIENT, binary
+from tests.support.real_etcd import ETCDCTL_TIMEOUT_FLAGS, REQUEST_TIMEOUT, binary
 from tests.support.shown_commands import block_with
 from tests.support.waiting import until
 
@@ -115,7 +115,7 @@ def start_etcd(
 
 def is_serving(member: Member) -> bool:
     try:
-        return bool(Gateway(member.client_url, PATIENCE).status().leader)
+        return bool(Gateway(member.client_url, REQUEST_TIMEOUT).status().leader)
     except GatewayError:
         return False
 
@@ -132,7 +132,7 @@ def test_etcd_finds_its_peers_by_srv_records(
         logs = [start_etcd("3.5.30", member, resolver, tmp_path, cleanup) for member in members]
         for member, log in zip(members, logs, strict=True):
             until(partial(is_serving, member), log.read_text()[-800:])
-        listed = Gateway(members[0].client_url, PATIENCE).list_members().members
+        listed = Gateway(members[0].client_url, REQUEST_TIMEOUT).list_members().members
         assert {entry.name for entry in listed} == {"etcd-1", "etcd-2", "etcd-3"}
         (tmp_path / "older").mkdir()
         log = start_etcd("3.4.23", three_members()[0], resolver, tmp_path / "older", cleanup)
@@ -148,7 +148,7 @@ def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> Non
     names = [flag for flag in init if flag.startswith(("-cluster-name", "-certificate-domain"))]
     flags = ("-tls", "-cluster-size=1", "-agents=1", f"-etcd-bin={binary('3.5.30')}")
     program, *arguments = block_with("README.md", "--discovery-srv").replace("\\", "").split()
-    etcdctl = (str(binary("3.5.30", program)), *PATIENT, *arguments)
+    etcdctl = (str(binary("3.5.30", program)), *ETCDCTL_TIMEOUT_FLAGS, *arguments)
     with etcd_mesos_local(tmp_path, *flags, *names) as daemon:
         master = daemon.wait_for("Mesos master: http://").partition(" ")[0]
         example = shlex.split(daemon.wait_for_part("--endpoints="))

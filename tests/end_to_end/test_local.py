@@ -29,7 +29,7 @@ from tests.end_to_end.stand import (
 from tests.support import real_mesos
 from tests.support.admin_stand import TOKEN
 from tests.support.real_etcd import binary
-from tests.support.real_zookeeper import shared
+from tests.support.real_zookeeper import shared_servers
 from tests.support.waiting import LIMIT
 
 
@@ -125,7 +125,7 @@ def test_the_scheduler_finds_the_master_in_zookeeper(tmp_path: Path, mesos: str)
     """The master registers in ZooKeeper as in production, and again after a failover."""
     flags = (
         *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
-        f"-zk={shared(1).url(f'/local-{mesos}')}",
+        f"-zk={shared_servers(1).url(f'/local-{mesos}')}",
     )
     with etcd_mesos_local(tmp_path, *flags, mesos=mesos) as daemon:
         _, address = read_mesos_addresses(daemon)

@@ -31,9 +31,9 @@ from tests.end_to_end.stand import (
     until,
 )
 from tests.end_to_end.writer import KEY_PREFIX, Writer
-from tests.local_mesos.embedded.scheduler import Scheduler as BareScheduler
+from tests.local_mesos.embedded.scheduler import RawScheduler as BareScheduler
 from tests.support.mesos_dns import srv_records
-from tests.support.real_etcd import PATIENCE, EtcdCluster, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdCluster, etcd_cluster
 
 MAX_PAUSE, TYPICAL_LATENCY = 5.0, 0.25
 """Writes may pause for MAX_PAUSE seconds if a typical request takes at most TYPICAL_LATENCY.
@@ -185,7 +185,7 @@ def test_clients_find_their_keys_through_the_proxy_after_a_reseed(tmp_path: Path
 
 def as_discovered(etcd: EtcdCluster) -> discovery.Cluster:
     """Describe a plain etcd cluster as discovery would."""
-    return discovery.Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
+    return discovery.Cluster.of(Gateway(url_of(etcd), REQUEST_TIMEOUT).list_members())
 
 
 def test_the_proxy_switches_to_a_reseeded_cluster_once_the_scheduler_reports_its_id(

@@ -24,7 +24,7 @@ from tests.end_to_end.schedulers import (
 )
 from tests.end_to_end.stand import until
 from tests.end_to_end.volumes import VOLUME_FLAGS, volume_states
-from tests.executor.test_daemon import TASK, Daemon
+from tests.executor.executor_process import TASK, ExecutorProcess
 from tests.support.fetching import released_executables
 from tests.support.real_mesos import mesos, needed
 
@@ -89,8 +89,8 @@ def test_an_earlier_release_restores_a_backup_that_has_a_change_log(tmp_path: Pa
 def test_an_executor_of_an_earlier_release_ignores_an_unknown_command(tmp_path: Path) -> None:
     """The member keeps serving, and the executor runs the next command."""
     program = (str(released_executables() / "etcd-mesos-executor"),)
-    with closing(Daemon(tmp_path, program=program)) as daemon:
-        daemon.run()
+    with closing(ExecutorProcess(tmp_path, program=program)) as daemon:
+        daemon.start_member()
         daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
         daemon.agent.message(encode(Discard(task_id=TASK, epoch=3, before=0, in_force=0)))
         assert daemon.agent.next_message()["epoch"] == 3

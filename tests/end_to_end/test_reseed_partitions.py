@@ -24,7 +24,7 @@ from tests.end_to_end.reseeds import (
 )
 from tests.end_to_end.stand import is_running, until
 from tests.end_to_end.writer import Write, Writer, lost_revisions
-from tests.support.real_etcd import PATIENCE, binary, timeouts
+from tests.support.real_etcd import REQUEST_TIMEOUT, binary, timeouts
 
 pytestmark = pytest.mark.long
 
@@ -93,7 +93,10 @@ PROVEN_POLICY = ("-reseed-policy=proven",)
 
 
 def put_to_partitioned(
-    cluster: RealCluster, namespace: tuple[str, ...], old_writer: Writer, seconds: float = PATIENCE
+    cluster: RealCluster,
+    namespace: tuple[str, ...],
+    old_writer: Writer,
+    seconds: float = REQUEST_TIMEOUT,
 ) -> bool:
     """Write to the partitioned members, and return whether they acknowledged the write."""
     key = f"{old_writer.prefix}{len(old_writer.acknowledged)}"

@@ -15,7 +15,7 @@ from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.stand import etcd_process, get, until
 from tests.end_to_end.writer import Writer, connect_client
 from tests.support.gray_failures import slow_disk, slow_disk_blocker, starved
-from tests.support.real_etcd import PATIENCE, VERSIONS
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS
 
 
 @pytest.mark.long
@@ -98,7 +98,7 @@ def test_clients_move_off_a_cpu_starved_etcd_leader_and_the_scheduler_replaces_i
             due_at = time.monotonic() + REPLACE_AFTER_SECONDS
             until(lambda: serving_member(client) != leader_id, "the client has moved")
 
-            with Writer([front.url], cluster.user, timeout=PATIENCE) as writer:
+            with Writer([front.url], cluster.user, timeout=REQUEST_TIMEOUT) as writer:
                 while time.monotonic() < due_at:
                     writer.wait_for(20)
                     assert serving_member(client) != leader_id

@@ -81,7 +81,9 @@ def test_a_scheduler_uses_mesos_and_zookeeper_over_tls(tmp_path) -> None:
     with (
         running_stand(tmp_path) as stand,
         tls_front(stand.master, tmp_path / "mesos") as mesos,
-        tls_front(real_zookeeper.shared(1).servers[0].address, tmp_path / "zk") as zookeeper,
+        tls_front(
+            real_zookeeper.shared_servers(1).servers[0].address, tmp_path / "zk"
+        ) as zookeeper,
     ):
         scheduler = stand.start_scheduler(
             f"-master=https://{mesos.address}",

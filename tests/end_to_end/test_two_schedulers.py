@@ -28,7 +28,7 @@ from tests.end_to_end.schedulers import (
 )
 from tests.end_to_end.stand import get, until
 from tests.support.free_ports import free_port
-from tests.support.real_zookeeper import Line, line, shared, zookeeper
+from tests.support.real_zookeeper import Line, line, shared_servers, zookeeper
 
 MAX_TAKEOVER_SECONDS = SESSION_SECONDS + 20.0
 """Seconds within which a standby must take over, however busy the machine is."""
@@ -265,7 +265,7 @@ def test_a_scheduler_behind_published_ports_advertises_those_ports(tmp_path: Pat
         running_stand(tmp_path) as stand,
     ):
         admin, artifacts = host.ports
-        record = f"-zk-framework-persist={shared(1).url(f'/{tmp_path.name}')}"
+        record = f"-zk-framework-persist={shared_servers(1).url(f'/{tmp_path.name}')}"
         published = stand.start_scheduler(
             record,
             "-cluster-size=1",

@@ -13,7 +13,7 @@ from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
 from tests.end_to_end.schedulers import FAST_PROBES, SLOW_POLL_SECONDS
 from tests.end_to_end.stand import destroy_members, get, on_each_etcd, until
 from tests.end_to_end.writer import lost_revisions
-from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, enable_users, etcd_cluster, etcdctl
 
 PASSWORD = "a-password-that-stands-nowhere-else"
 ROOT = f"root:{PASSWORD}"
@@ -54,7 +54,7 @@ def test_switching_authentication_on_and_off_restarts_no_member(
     """No write is lost, healing and backups keep working, and the password is not leaked."""
     with cluster_with_short_timeouts(tmp_path, version, user_flag(tmp_path, ROOT)) as cluster:
         before = cluster.etcd_pids()
-        with cluster.writing(user=ROOT, timeout=PATIENCE, rate=10) as writer:
+        with cluster.writing(user=ROOT, timeout=REQUEST_TIMEOUT, rate=10) as writer:
             cluster.enable_users(ROOT)
             cluster.back_up()
             assert_stays_healthy(cluster)

@@ -24,7 +24,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.client import cluster_client, etcd3, grpc
 from tests.end_to_end.stand import until
 from tests.support import waiting
-from tests.support.real_etcd import PATIENCE
+from tests.support.real_etcd import REQUEST_TIMEOUT
 from tests.support.waiting import LIMIT
 
 KEY_PREFIX = "written/"
@@ -58,7 +58,7 @@ def connect_client(
 ) -> Any:
     """Return a python-etcd3 client, retrying a failed login.  `user` is name:password."""
     return waiting.until(
-        lambda: _client(urls, user, identity, PATIENCE), "a login", 0.1, CLIENT_ERRORS
+        lambda: _client(urls, user, identity, REQUEST_TIMEOUT), "a login", 0.1, CLIENT_ERRORS
     )
 
 

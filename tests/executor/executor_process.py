@@ -14,7 +14,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.protocol.member_spec import MemberSpec
 from tests.executor.scripted_agent import ScriptedAgent
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary
 
 TASK = "etcd-1-1"
 EXECUTOR_COMMAND = (sys.executable, "-m", "etcdmesos.cli.executor")
@@ -88,12 +88,12 @@ class ExecutorProcess:
         return int(status_data(self.agent.next_update(state="TASK_RUNNING", healthy=True))["pid"])
 
     def put(self, key: str) -> None:
-        Gateway(self.spec.client_url, PATIENCE).call(
+        Gateway(self.spec.client_url, REQUEST_TIMEOUT).call(
             "/v3/kv/put", {"key": base64.b64encode(key.encode()).decode(), "value": "eA=="}
         )
 
     def has(self, key: str) -> bool:
-        answer = Gateway(self.spec.client_url, PATIENCE).call(
+        answer = Gateway(self.spec.client_url, REQUEST_TIMEOUT).call(
             "/v3/kv/range", {"key": base64.b64encode(key.encode()).decode()}
         )
         return answer.get("count") == "1"

@@ -10,7 +10,7 @@ from typing import Any
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, task_info
 from etcdmesos.protocol.member_spec import MemberSpec
-from tests.local_mesos.embedded.scheduler import Json, Scheduler
+from tests.local_mesos.embedded.scheduler import Json, RawScheduler
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, binary
 
@@ -18,13 +18,13 @@ TASK = "etcd-1-1"
 
 
 def launch_member(
-    scheduler: Scheduler,
+    scheduler: RawScheduler,
     task_id: str = TASK,
     program: str = "-m etcdmesos.cli.executor",
     disk: float = 1024.0,
 ) -> MemberSpec:
     """Launch a single-member cluster.  `program` is passed to Python, and `disk` is in MiB."""
-    offer = scheduler.offer()
+    offer = scheduler.wait_for_unused_offer()
     peer_port = free_port()
     host = offer["hostname"]
     spec = MemberSpec(
@@ -64,7 +64,7 @@ def launch_member(
     return spec
 
 
-def wait_for_update(scheduler: Scheduler, state: str, since: int = 0, **wanted: Any) -> Json:
+def wait_for_update(scheduler: RawScheduler, state: str, since: int = 0, **wanted: Any) -> Json:
     """Wait for a status update with this state and these fields, and return it."""
 
     def matches(event: Json) -> bool:

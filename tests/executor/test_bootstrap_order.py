@@ -14,10 +14,10 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import AwaitedPeer, Prepare, StartEtcd
 from etcdmesos.executor.settings import PEER_WAIT_SECONDS, RESTART_PAUSE_FIRST
 from etcdmesos.protocol.member_spec import MemberSpec
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.executor.world import SPEC, World, launch_event
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE
+from tests.support.real_etcd import REQUEST_TIMEOUT
 
 URLS = {f"etcd-{n}": f"http://127.0.0.1{n}:31000" for n in (1, 2, 3)}
 THIRD_MEMBER = evolve(
@@ -78,7 +78,7 @@ def test_etcd_starts_when_the_peer_answers(tmp_path: Path) -> None:
         socket.create_server(("127.0.0.1", 0)) as peer,
         closing(EtcdProcess(posted, sandbox=tmp_path, binary="/bin/true")) as process,
     ):
-        peer.settimeout(PATIENCE)
+        peer.settimeout(REQUEST_TIMEOUT)
         after = AwaitedPeer(url=f"http://127.0.0.1:{peer.getsockname()[1]}", seconds=FOREVER)
         process.submit(StartEtcd(run=1, arguments=(), after=after))
         peer.accept()[0].close()  # no answer, so the executor asks again

@@ -14,7 +14,7 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Prepare, ReadCopy, RestoreSeed
 from etcdmesos.protocol.orders import CopyReport, DescribeCopy
 from tests.adapters.etcd.peers import post
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.executor.phases import WORLD_BY_PHASE
 from tests.executor.reseeds import held_world, seed
 from tests.executor.world import CLUSTER_ID, SPEC, TASK, World

@@ -24,7 +24,7 @@ from tests.executor.executor_process import (
     process_exited,
     status_data,
 )
-from tests.support.real_etcd import PATIENCE, VERSIONS
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS
 from tests.support.tls_front import tls_front
 from tests.support.waiting import until
 
@@ -66,7 +66,7 @@ def test_the_executor_reports_starting_running_and_killed_then_exits(
     running = daemon.agent.next_update()
     assert (running["state"], running["healthy"]) == ("TASK_RUNNING", True)
     data = status_data(running)
-    status = Gateway(daemon.spec.client_url, PATIENCE).status()
+    status = Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status()
     assert (data["member_id"], data["cluster_id"]) == (status.member_id, status.cluster_id)
     daemon.agent.kill(TASK)
     killed = daemon.agent.next_update()
@@ -137,7 +137,7 @@ def test_a_restarted_agent_receives_the_updates_that_it_missed(daemon: ExecutorP
     daemon.agent.acknowledges = False
     pid = daemon.start_member()
     daemon.agent.stop()
-    assert Gateway(daemon.spec.client_url, PATIENCE).status().is_serving_voter
+    assert Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status().is_serving_voter
     os.kill(pid, signal.SIGKILL)
     until(lambda: etcd_status_or_none(daemon) is None, "etcd is down")
     until(lambda: etcd_status_or_none(daemon) is not None, "etcd is back")
@@ -156,7 +156,7 @@ def test_a_restarted_agent_receives_the_updates_that_it_missed(daemon: ExecutorP
 
 def etcd_status_or_none(daemon: ExecutorProcess) -> object:
     try:
-        return Gateway(daemon.spec.client_url, PATIENCE).status()
+        return Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status()
     except GatewayError:
         return None
 

@@ -15,7 +15,7 @@ from etcdmesos.executor.commands import SearchLog
 from etcdmesos.executor.events import LogSearched
 from etcdmesos.protocol.orders import CheckLog, CheckV2Store, LogReport
 from tests.adapters.etcd.peers import post
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.executor.world import TASK, World, launch_event
 from tests.support.real_etcd import VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until

@@ -22,8 +22,8 @@ from etcdmesos.adapters.sandbox.lock import in_use
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.mesos_tasks import TASK, etcd_pid, launch_member, wait_for_update
-from tests.local_mesos.embedded.scheduler import Json, Scheduler, get_json
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
+from tests.local_mesos.embedded.scheduler import Json, RawScheduler, get_json
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, wait_until_idle
 from tests.support.real_mesos import mesos, needed
 from tests.support.waiting import until
 
@@ -55,12 +55,12 @@ def test_a_member_runs_on_an_agent_that_authenticates_executors(tmp_path: Path) 
     }
     with (
         mesos(tmp_path / "mesos", agents=1, agent=agent_flags) as apache,
-        Scheduler(apache.master.address) as scheduler,
+        RawScheduler(apache.master.address) as scheduler,
     ):
         spec = launch_member(scheduler)
         wait_for_update(scheduler, "TASK_RUNNING", healthy=True)
         restart_agent(apache)
-        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
+        assert Gateway(spec.client_url, REQUEST_TIMEOUT).status().is_serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         wait_for_update(scheduler, "TASK_KILLED")
 
@@ -73,7 +73,7 @@ def test_the_executor_exits_when_its_agent_has_forgotten_it(tmp_path: Path) -> N
     """
     with (
         mesos(tmp_path / "mesos", agents=1, agent={"recovery_timeout": "1secs"}) as apache,
-        Scheduler(apache.master.address) as scheduler,
+        RawScheduler(apache.master.address) as scheduler,
     ):
         launch_member(scheduler)
         agent_id = wait_for_update(scheduler, "TASK_RUNNING", healthy=True)["agent_id"]
@@ -96,18 +96,20 @@ def test_an_agent_restarted_ten_times_under_load_loses_no_member(tmp_path: Path)
     tasks = [f"etcd-{number}-1" for number in range(1, 4)]
     with (
         mesos(tmp_path / "mesos", agents=1) as apache,
-        Scheduler(apache.master.address) as scheduler,
+        RawScheduler(apache.master.address) as scheduler,
         busy_machine(),
     ):
         for task in tasks:
             launch_member(scheduler, task)
-        members = {task: etcd_pid(scheduler.update(task, "TASK_RUNNING")) for task in tasks}
+        members = {
+            task: etcd_pid(scheduler.wait_for_task_status(task, "TASK_RUNNING")) for task in tasks
+        }
         for _ in range(10):
             restart_agent(apache)
         for task, pid in members.items():
             os.kill(pid, 0)
             scheduler.call("KILL", task_id={"value": task})
-            scheduler.update(task, "TASK_KILLED")
+            scheduler.wait_for_task_status(task, "TASK_KILLED")
 
 
 @contextmanager
@@ -139,7 +141,7 @@ def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
     program.write_text(EXECUTOR_WITH_INVALID_UUIDS)
     with (
         mesos(tmp_path / "mesos", agents=1) as apache,
-        Scheduler(apache.master.address) as scheduler,
+        RawScheduler(apache.master.address) as scheduler,
     ):
         spec = launch_member(scheduler, program=str(program))
         until(lambda: _serves(spec.client_url), "the member serves")
@@ -154,7 +156,7 @@ def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
 
 def _serves(client_url: str) -> bool:
     try:
-        return Gateway(client_url, PATIENCE).status().is_serving_voter
+        return Gateway(client_url, REQUEST_TIMEOUT).status().is_serving_voter
     except GatewayError:
         return False
 
@@ -168,7 +170,7 @@ def test_a_second_reseed_stays_within_the_disk_quota(tmp_path: Path) -> None:
     }
     with (
         mesos(tmp_path / "mesos", agents=1, agent=agent_flags) as apache,
-        Scheduler(apache.master.address) as scheduler,
+        RawScheduler(apache.master.address) as scheduler,
     ):
         spec = launch_member(scheduler, disk=360.0)
         agent_id = wait_for_update(scheduler, "TASK_RUNNING", healthy=True)["agent_id"]

@@ -15,8 +15,8 @@ from etcdmesos.local_mesos.embedded import running
 from tests.executor.executor_process import process_exited
 from tests.executor.mesos_tasks import TASK, etcd_pid, launch_member, wait_for_update
 from tests.local_mesos.embedded.conftest import QUICK
-from tests.local_mesos.embedded.scheduler import Json, Scheduler, control
-from tests.support.real_etcd import PATIENCE
+from tests.local_mesos.embedded.scheduler import Json, RawScheduler, control
+from tests.support.real_etcd import REQUEST_TIMEOUT
 from tests.support.real_mesos import mesos as apache_mesos
 from tests.support.real_mesos import needed
 from tests.support.waiting import until
@@ -52,7 +52,7 @@ def mesos(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Mesos]:
         )
 
 
-def latest_status(scheduler: Scheduler) -> Json:
+def latest_status(scheduler: RawScheduler) -> Json:
     statuses = [e["update"]["status"] for e in list(scheduler.events) if e["type"] == "UPDATE"]
     status: Json = statuses[-1]
     return status
@@ -61,21 +61,21 @@ def latest_status(scheduler: Scheduler) -> Json:
 def test_a_task_reports_starting_running_and_killed_and_its_executor_exits_with_0(
     mesos: Mesos,
 ) -> None:
-    with Scheduler(mesos.master) as scheduler:
+    with RawScheduler(mesos.master) as scheduler:
         spec = launch_member(scheduler)
         pid = etcd_pid(wait_for_update(scheduler, "TASK_RUNNING", healthy=True))
-        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
+        assert Gateway(spec.client_url, REQUEST_TIMEOUT).status().is_serving_voter
         scheduler.call("KILL", task_id={"value": TASK})
         wait_for_update(scheduler, "TASK_KILLED")
         assert process_exited(pid)
-        assert scheduler.failure(TASK)["status"] == 0
+        assert scheduler.wait_for_executor_failure(TASK)["status"] == 0
         states = [e["update"]["status"]["state"] for e in scheduler.events if "update" in e]
         assert states == ["TASK_STARTING", "TASK_RUNNING", "TASK_KILLED"]
 
 
 def test_shutdown_makes_the_executor_stop_etcd_and_report_killed(mesos: Mesos) -> None:
     """etcd stops before the agent has to enforce the shutdown."""
-    with Scheduler(mesos.master) as scheduler:
+    with RawScheduler(mesos.master) as scheduler:
         launch_member(scheduler)
         running_status = wait_for_update(scheduler, "TASK_RUNNING")
         agent_id = running_status["agent_id"]
@@ -86,7 +86,7 @@ def test_shutdown_makes_the_executor_stop_etcd_and_report_killed(mesos: Mesos) -
 
 def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
     """The agent reports TASK_FAILED, and no unsupervised member keeps serving."""
-    with Scheduler(mesos.master) as scheduler:
+    with RawScheduler(mesos.master) as scheduler:
         launch_member(scheduler)
         pid = etcd_pid(wait_for_update(scheduler, "TASK_RUNNING"))
         parent = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
@@ -98,12 +98,12 @@ def test_a_killed_executor_leaves_no_etcd(mesos: Mesos) -> None:
 
 def test_a_crash_during_an_agent_outage_is_reported_afterwards(mesos: Mesos) -> None:
     """The outage itself does not stop etcd."""
-    with Scheduler(mesos.master) as scheduler:
+    with RawScheduler(mesos.master) as scheduler:
         spec = launch_member(scheduler)
         pid = etcd_pid(wait_for_update(scheduler, "TASK_RUNNING", healthy=True))
         since = len(scheduler.events)
         mesos.kill_agent()
-        assert Gateway(spec.client_url, PATIENCE).status().is_serving_voter
+        assert Gateway(spec.client_url, REQUEST_TIMEOUT).status().is_serving_voter
         os.kill(pid, signal.SIGKILL)
         mesos.start_agent()
         unhealthy = wait_for_update(scheduler, "TASK_RUNNING", since, healthy=False)

@@ -16,7 +16,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.protocol.orders import CheckLog, Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.executor_process import TASK, ExecutorProcess, process_exited
 from tests.support.quiet_server import QuietServer
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, wait_until_idle
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, wait_until_idle
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -51,7 +51,7 @@ def tool(daemon: ExecutorProcess) -> Iterator[Tool]:
 def serving_check(url: str) -> Callable[[], bool]:
     def is_serving() -> bool:
         try:
-            return Gateway(url, PATIENCE).status().is_serving_voter
+            return Gateway(url, REQUEST_TIMEOUT).status().is_serving_voter
         except GatewayError:
             return False
 
@@ -65,7 +65,7 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     daemon.put("before")
     daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
     assert "a v2 API request" in daemon.agent.next_message(type="log_report")["obstacle"]
-    old_cluster_id = Gateway(daemon.spec.client_url, PATIENCE).status().cluster_id
+    old_cluster_id = Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status().cluster_id
     common: dict[str, Any] = {"task_id": TASK, "epoch": 2, "generation": 2}
 
     def send_order(order: Order, **wanted: Any) -> dict[str, Any]:
@@ -98,7 +98,7 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     assert report["kept"] == ["reseed/2/snapshot.db", "aside/etcd-1-2"]
     until(serving_check(daemon.spec.client_url), "the seed serves")
     assert daemon.has("before")
-    status = Gateway(daemon.spec.client_url, PATIENCE).status()
+    status = Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status()
     assert status.cluster_id != old_cluster_id
     assert status.revision >= snapshot["revision"] + bump
     daemon.put("after")

@@ -19,7 +19,7 @@ import pytest
 from etcdmesos.version import VERSION
 from tests.end_to_end.stand import processes_below
 from tests.packaging.readme import follow_the_readme
-from tests.statemachine.charts.test_refusals import GOOD
+from tests.statemachine.charts.lamp import LAMP_CHART
 from tests.support import real_mesos
 from tests.support.fetching import locked_versions
 
@@ -118,7 +118,7 @@ def test_the_state_machine_wheel_needs_only_four_packages(dist: Path, tmp_path: 
         )
         (tmp_path / path.name).symlink_to(path)
     chart = tmp_path / "lamp.yaml"
-    chart.write_text(GOOD)
+    chart.write_text(LAMP_CHART)
     program = (
         f"import sys; sys.path.insert(0, {str(tmp_path)!r}); sys.argv[1:] = [{str(chart)!r}]; "
         "import runpy, etcdmesos.statemachine.runtime, etcdmesos.simulation.trial; "

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.executor.test_daemon import Daemon
+from tests.executor.executor_process import ExecutorProcess
 from tests.packaging.executables import executable
 
 CLONE3 = 435
@@ -32,12 +32,14 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 def executor_under_seccomp(sandbox, blocked_calls):
     command = (sys.executable, "-c", RUN_UNDER_SECCOMP, blocked_calls)
-    return closing(Daemon(sandbox, program=(*command, str(executable("etcd-mesos-executor")))))
+    return closing(
+        ExecutorProcess(sandbox, program=(*command, str(executable("etcd-mesos-executor"))))
+    )
 
 
 def test_a_member_serves_clients_when_seccomp_blocks_clone3(tmp_path):
     with executor_under_seccomp(tmp_path, f"{CLONE3}") as daemon:
-        daemon.run()
+        daemon.start_member()
         daemon.put("key")
         assert daemon.has("key")
 

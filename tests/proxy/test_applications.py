@@ -21,7 +21,7 @@ from etcdmesos.proxy.routing import Condition, Endpoint
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.adapters.locator.servers import master
 from tests.adapters.proxy.messages import LEADER_FAILURE
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.stand import Daemon
 from tests.support.free_ports import free_port
 from tests.support.gray_failures import hung_disk, slow_disk_blocker
@@ -41,12 +41,12 @@ def proxied_etcd(request, tmp_path):
     with (
         partitioned_cluster(request.param, tmp_path, "--max-request-bytes=8000000") as etcd,
         closing(master([], etcd)) as mesos,
-        proxy(mesos.address, etcd.version, "-cluster-name=c", "-front=tcp") as front,
+        running_proxy(mesos.address, etcd.version, "-cluster-name=c", "-front=tcp") as front,
     ):
         wait_for_routes(front, *etcd.members)
         yield etcd, front
         assert front.end() == 0
-        assert "Traceback" not in front.said()
+        assert "Traceback" not in front.output_so_far()
 
 
 def wait_for_routes(front, *members):
@@ -152,7 +152,7 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
             read = partial(kv.Range, rpc.RangeRequest(key=key), LIMIT)
             until(lambda: waiting.done() or read().header.revision > holder.header.revision)
 
-            logged = front.said().count(FAILED_WRITES)
+            logged = front.output_so_far().count(FAILED_WRITES)
             leader.kill()
             # The data directory has the member list, so the initial cluster is not needed.
             stack.callback(leader.start, "", options=etcd.options)
@@ -164,7 +164,7 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
             return (
                 errors == {(grpc.StatusCode.UNAVAILABLE, LEADER_FAILURE)}
                 and waiting.code() is grpc.StatusCode.OK
-                and front.said().count(FAILED_WRITES) > logged
+                and front.output_so_far().count(FAILED_WRITES) > logged
             )
         return False
 
@@ -187,7 +187,7 @@ def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(proxied_etcd):
             grpc.StatusCode.OK,
             grpc.StatusCode.UNAVAILABLE,
         }
-    assert FAILED_WRITES not in front.said()
+    assert FAILED_WRITES not in front.output_so_far()
 
 
 def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_path):

@@ -15,7 +15,7 @@ from tests.adapters.locator.servers import id_of, master, scheduler, url_of
 from tests.adapters.zookeeper.masters import DetectedMasters, master_info
 from tests.support.free_ports import free_port
 from tests.support.process_state import leaves_no_trace
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -34,7 +34,9 @@ def make_config(**settings):
 
 def serves(proxy_config, etcd):
     with suppress(GatewayError):
-        return Gateway(proxy_config.listen_client_urls, PATIENCE).status().cluster_id == id_of(etcd)
+        return Gateway(
+            proxy_config.listen_client_urls, REQUEST_TIMEOUT
+        ).status().cluster_id == id_of(etcd)
     return False
 
 
@@ -92,7 +94,7 @@ def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
 
 
 def test_an_embedded_proxy_can_use_custom_member_discovery_and_health_checks(etcd):
-    cluster = Cluster.of(Gateway(url_of(etcd), PATIENCE).list_members())
+    cluster = Cluster.of(Gateway(url_of(etcd), REQUEST_TIMEOUT).list_members())
     settings, checked = make_config(), set()
 
     def check(command):

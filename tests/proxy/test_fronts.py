@@ -35,11 +35,11 @@ from etcdmesos.proxy.model import (
 )
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, Event
 from tests.adapters.mesos.executor_events import Posted
-from tests.cli.test_saved_files import proxy_tls_flags
+from tests.cli.tls_files import proxy_tls_flags
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import (
-    PATIENCE,
-    PATIENT,
+    ETCDCTL_TIMEOUT_FLAGS,
+    REQUEST_TIMEOUT,
     VERSIONS,
     EtcdCluster,
     EtcdProcess,
@@ -80,11 +80,15 @@ def make_front(tmp_path: Path) -> Iterator[MakeFront]:
 
 
 def read_cluster(etcd: EtcdCluster) -> Cluster:
-    return Cluster.of(Gateway(etcd.members[0].client_url, PATIENCE).list_members())
+    return Cluster.of(Gateway(etcd.members[0].client_url, REQUEST_TIMEOUT).list_members())
 
 
 def etcdctl(
-    version: str, address: str, *arguments: str, seconds: float = PATIENCE, value: bytes = b""
+    version: str,
+    address: str,
+    *arguments: str,
+    seconds: float = REQUEST_TIMEOUT,
+    value: bytes = b"",
 ) -> bool:
     """Run etcdctl with `value` on stdin, and return whether it succeeds."""
     process = subprocess.run(
@@ -173,7 +177,9 @@ def _responds(front: Front) -> bool:
     """Return whether the front responds to /health, healthy or not."""
     try:
         return bool(
-            send_request(f"http://{front.listen}", "/health", Deadline.from_now(PATIENCE)).body
+            send_request(
+                f"http://{front.listen}", "/health", Deadline.from_now(REQUEST_TIMEOUT)
+            ).body
         )
     except GatewayError:
         return False
@@ -245,7 +251,7 @@ def test_grpc_proxy_with_auto_sync_sends_nothing_to_a_learner(
         synced = time.monotonic() + 3.0
         while time.monotonic() < synced:
             assert etcdctl(version, front.listen, "get", "key")
-        gateway = Gateway(etcd.members[0].client_url, PATIENCE)
+        gateway = Gateway(etcd.members[0].client_url, REQUEST_TIMEOUT)
         until(lambda: _try_promote(gateway, learner.member_id()), "the learner is promoted")
         # The front needs a quorum, and so both voters, to read the new member list.  Freeze the
         # first voter only after the front has sent a read to the second.
@@ -329,7 +335,12 @@ def test_authenticated_watches_keep_working_after_the_first_token_expires(
 def _start_watcher(
     version: str, front: Front, output: IO[bytes], *flags: str
 ) -> subprocess.Popen[bytes]:
-    program = [str(binary(version, "etcdctl")), f"--endpoints={front.listen}", *PATIENT, *flags]
+    program = [
+        str(binary(version, "etcdctl")),
+        f"--endpoints={front.listen}",
+        *ETCDCTL_TIMEOUT_FLAGS,
+        *flags,
+    ]
     return subprocess.Popen([*program, "watch", "key"], stdout=output, env={"ETCDCTL_API": "3"})
 
 
@@ -342,7 +353,7 @@ def _put_reaches_watcher(
 
 
 def _watch_count(member: EtcdProcess) -> int:
-    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
+    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(REQUEST_TIMEOUT)).body
     match = re.search(rb"^etcd_debugging_mvcc_watcher_total (\d+)", metrics, re.MULTILINE)
     return int(match[1]) if match is not None else 0
 
@@ -357,7 +368,7 @@ def _try_promote(gateway: Gateway, member_id: str) -> bool:
 
 def _read_count(member: EtcdProcess) -> int:
     """Return how many reads clients have sent to `member`."""
-    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(PATIENCE)).body
+    metrics = send_request(member.client_url, "/metrics", Deadline.from_now(REQUEST_TIMEOUT)).body
     match = re.search(rb'(?m)^grpc_server_started_total\{grpc_method="Range",.*\} (\d+)', metrics)
     return int(match[1]) if match is not None else 0
 

@@ -27,7 +27,7 @@ from tests.locator.make import stats
 from tests.support.authorities import Ca
 from tests.support.free_ports import free_port
 from tests.support.process_state import leaves_no_trace
-from tests.support.real_etcd import PATIENCE, binary
+from tests.support.real_etcd import REQUEST_TIMEOUT, binary
 from tests.support.services import Service
 from tests.support.waiting import LIMIT, until
 
@@ -49,7 +49,7 @@ def installation(tmp_path_factory):
         config = f"-config={folder}/scheduler.yaml"
         ctl.run(["client-cert", "m", names, config, f"-into={folder}"], {})
         with run_tls_etcd("3.5.30", folder, folder) as etcd:
-            status = Gateway(etcd.url, PATIENCE, tls_identity=etcd.tls_identity).status()
+            status = Gateway(etcd.url, REQUEST_TIMEOUT, tls_identity=etcd.tls_identity).status()
             members = [{"clientURL": etcd.url}]
             scheduler.bodies["/stats"] = stats(
                 cluster_id=status.cluster_id, members=members, healthy=1
@@ -98,7 +98,7 @@ class ProxyMachine:
 
     def serves(self):
         with suppress(GatewayError):
-            return Gateway(self.config.listen_client_urls, PATIENCE).status()
+            return Gateway(self.config.listen_client_urls, REQUEST_TIMEOUT).status()
 
     def check(self, *arguments):
         return check(

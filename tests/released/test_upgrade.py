@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.version import VERSION
-from tests.end_to_end.clusters import Cluster
+from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.commands import run
 from tests.end_to_end.credentials import Certificates
-from tests.end_to_end.proxies import proxy
+from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.restores import last_logged_revision
-from tests.end_to_end.schedulers import stand
+from tests.end_to_end.schedulers import running_stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.writer import Writer
 from tests.support.age_keys import Key
@@ -40,11 +40,11 @@ def programs(tmp_path):
     return tmp_path / "opt/bin"
 
 
-def assert_versions_agree(here, programs):
+def assert_versions_agree(cluster, programs):
     assert f"Version: {VERSION}\n" in run(programs / "pip", "show", "etcd-mesos")
     assert run(programs / "etcd-mesos-scheduler", "-version").split()[1] == VERSION
-    assert f'build_info{{version="{VERSION}"}}' in get(here.scheduler.admin, "/metrics")[1]
-    assert f"version {VERSION}; no standby" in here.ctl("status")
+    assert f'build_info{{version="{VERSION}"}}' in get(cluster.scheduler.admin, "/metrics")[1]
+    assert f"version {VERSION}; no standby" in cluster.ctl("status")
 
 
 @pytest.mark.long
@@ -59,44 +59,44 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
     )
     wheels = tmp_path / "wheels"
     pip(programs, "wheel", f"--wheel-dir={wheels}", f"git+{ROOT.as_uri()}")
-    with stand(tmp_path) as mesos:
-        here = Cluster(mesos, *backups, tls=tls).start(executables=programs)
-        flags = ("-front=tcp", f"-cluster-name={here.name}", *tls.client_flags)
+    with running_stand(tmp_path) as mesos:
+        cluster = RealCluster(mesos, *backups, tls=tls).start(executables=programs)
+        flags = ("-front=tcp", f"-cluster-name={cluster.name}", *tls.client_flags)
         with (
-            proxy(mesos.master, here.version, *flags, executables=programs) as old_proxy,
+            running_proxy(mesos.master, cluster.version, *flags, executables=programs) as old_proxy,
             Writer([old_proxy.url], rate=5, timeout=20) as writer,
         ):
             writer.failures.clear()  # the proxy was still starting
-            old_backup, old_etcds = here.back_up(), here.etcds()
-            assert f"version {RELEASE_VERSION}" in here.ctl("status")
+            old_backup, old_etcds = cluster.back_up(), cluster.etcd_pids()
+            assert f"version {RELEASE_VERSION}" in cluster.ctl("status")
 
-            assert here.scheduler.daemon.end() == 0
+            assert cluster.scheduler.daemon.end() == 0
             pip(programs, "install", "--upgrade", "--no-index", f"-f{wheels}", "etcd-mesos")
             writer.wait_for(5)
-            here.start(executables=programs)
-            assert_versions_agree(here, programs)
-            assert here.etcds() == old_etcds
+            cluster.start(executables=programs)
+            assert_versions_agree(cluster, programs)
+            assert cluster.etcd_pids() == old_etcds
             verify = ("backup", "verify", old_backup, backups[0], backups[2])
-            assert "complete and undamaged" in here.ctl(*verify, f"-cluster-name={here.name}")
-            here.back_up()  # an old executor sends it to the new scheduler
+            assert "complete and undamaged" in cluster.ctl(*verify, f"-cluster-name={cluster.name}")
+            cluster.back_up()  # an old executor sends it to the new scheduler
             assert writer.failures == []
 
-            here.ctl("rollout", "start", "-wait", seconds=600)
-            here.healthy()
-            assert set(here.etcds().values()).isdisjoint(old_etcds.values())
+            cluster.ctl("rollout", "start", "-wait", seconds=600)
+            cluster.wait_until_healthy()
+            assert set(cluster.etcd_pids().values()).isdisjoint(old_etcds.values())
             writer.wait_for(5)
-        with here.client() as client:
+        with cluster.client() as client:
             assert writer.missing(client) == []
 
         last_write = max(writer.acknowledged)
         until(
-            lambda: last_logged_revision(here) >= last_write.revision,
+            lambda: last_logged_revision(cluster) >= last_write.revision,
             "the change log has the last write",
         )
-        here.lose()
-        here.ctl("restore", "-wait")
-        here.healthy()
-        with here.client() as client:
+        cluster.destroy_all_members()
+        cluster.ctl("restore", "-wait")
+        cluster.wait_until_healthy()
+        with cluster.client() as client:
             assert writer.missing(client) == []
     stored = [*tmp_path.glob("backups/*/[!.]*.db"), *tmp_path.glob("backups/**/[!.]*.seg")]
     assert {file.read_bytes()[:18] for file in stored} == {b"age-encryption.org"}

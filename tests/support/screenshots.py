@@ -24,7 +24,7 @@ from typing import Any
 
 from tests.end_to_end.commands import run
 from tests.end_to_end.json_api import put
-from tests.end_to_end.stand import BIN, get, local, until
+from tests.end_to_end.stand import BIN, etcd_mesos_local, get, until
 from tests.support.browser import browser
 from tests.support.fetching import PROJECT
 
@@ -52,7 +52,7 @@ def main(etcd: str) -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         flags = (*FLAGS, f"-etcd-bin={etcd}", f"-backup-url=file://{folder}/backups")
-        with local(folder, *flags) as daemon:
+        with etcd_mesos_local(folder, *flags) as daemon:
             control = daemon.wait_for("control of Mesos: ")
             admin = daemon.wait_for("dashboard: http://").partition("/")[0]
             with client(admin):

@@ -15,7 +15,7 @@ from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.migration.members import new_external_member
 from etcdmesos.cluster.requests.declare_dead import with_placeholder_task
-from tests.adapters.mesos.test_sandboxes import mesos
+from tests.adapters.mesos.sandbox_server import stub_sandboxes
 from tests.cluster import make
 
 TOKEN = "a-token-for-the-admin-port-of-this-test"
@@ -32,7 +32,7 @@ def serve_logs(guarded=False, log=b"what it wrote\n"):
         make.member(1, "agent-1"), alive, with_placeholder_task(evolve(dead, id="8e9e05c5"))
     )
     model = evolve(make.CONTROLLER.start(make.settings()), record=record)
-    with mesos(log) as sandboxes:
+    with stub_sandboxes(log) as sandboxes:
         operator, logs = Operator(lambda _: None), MemberLogs(sandboxes, guarded)
         app = admin_app(
             lambda: (model, 1.0), operator, {"": TOKEN}, EventLog(), ("healthy",), logs=logs

@@ -18,4 +18,4 @@ def proxy_header(**changes):
 def report_as_proxies(admin, *headers):
     """Request /stats once with each of `headers`, as proxies do."""
     for header in headers:
-        assert admin.asked("GET", "/stats", headers={"Etcd-Mesos-Proxy": header})[0] == 200
+        assert admin.http_request("GET", "/stats", headers={"Etcd-Mesos-Proxy": header})[0] == 200

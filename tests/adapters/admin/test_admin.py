@@ -59,16 +59,16 @@ def test_a_standby_rejects_posts_with_409_and_names_the_active_scheduler(path: s
     """A tool can then retry at the active scheduler.  This also holds without a token."""
     with scheduler(standby=True) as standby:
         for headers in ({}, BEARER):
-            status, message = standby.asked("POST", path, CLUSTER_BODY, headers)
+            status, message = standby.http_request("POST", path, CLUSTER_BODY, headers)
             assert (status, message.count(HOLDER)) == (409, 1)
 
 
 def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None:
     with scheduler(standby=True) as standby:
-        assert standby.asked("GET", "/livez")[0] == 200
-        status, body = standby.asked("GET", "/stats")
+        assert standby.http_request("GET", "/livez")[0] == 200
+        status, body = standby.http_request("GET", "/stats")
         assert (status, json.loads(body)["role"]) == (200, "standby")
-        status, line = standby.asked("GET", "/healthz")
+        status, line = standby.http_request("GET", "/healthz")
         assert status == 500
         assert line.startswith("not known to this scheduler: standing by: node-2")
 
@@ -90,10 +90,10 @@ def test_livez_responds_while_all_handler_threads_are_busy() -> None:
     names = ("status", "members", "findings", "backups", "config", "targets", "incidents")
     paths = 5 * ("/members", "/backups", "/healthz", *(f"/v1/{name}" for name in names))
     with serve_admin_app(app) as admin, ThreadPoolExecutor(len(paths)) as pool:
-        blocked_requests = [pool.submit(admin.asked, "GET", path) for path in paths]
+        blocked_requests = [pool.submit(admin.http_request, "GET", path) for path in paths]
         try:
             assert all(handler_started.acquire(timeout=60) for _ in range(HANDLER_THREADS))
-            assert admin.asked("GET", "/livez")[0] == 200
+            assert admin.http_request("GET", "/livez")[0] == 200
             assert not any(request.done() for request in blocked_requests)
         finally:
             released.set()
@@ -112,9 +112,9 @@ def test_livez_fails_when_the_scheduler_is_stuck() -> None:
         busy_seconds=lambda: busy_seconds[0],
     )
     with serve_admin_app(app) as admin:
-        assert admin.asked("GET", "/livez")[0] == 200
+        assert admin.http_request("GET", "/livez")[0] == 200
         busy_seconds[0] = 75.0
-        assert admin.asked("GET", "/livez") == (
+        assert admin.http_request("GET", "/livez") == (
             503,
             "the scheduler has been stuck for 75 s: restart it; the members keep serving\n",
         )
@@ -158,9 +158,9 @@ def test_endpoints_tolerate_a_restore_path_that_is_not_utf8() -> None:
             "/events",
             "/restore/dry-run?source=file:///srv/caf%E9.db",
         ):
-            assert "/srv/caf\ufffd.db" in admin.asked("GET", endpoint)[1], endpoint
-        assert admin.asked("GET", "/metrics")[0] == 200
-        assert "/srv/caf\ufffd.db is bad" in admin.asked("GET", "/healthz")[1]
+            assert "/srv/caf\ufffd.db" in admin.http_request("GET", endpoint)[1], endpoint
+        assert admin.http_request("GET", "/metrics")[0] == 200
+        assert "/srv/caf\ufffd.db is bad" in admin.http_request("GET", "/healthz")[1]
 
 
 def test_responses_escape_terminal_control_characters() -> None:
@@ -172,25 +172,25 @@ def test_responses_escape_terminal_control_characters() -> None:
 
 
 def test_read_only_paths_reject_writes_with_405_despite_a_token(active: Scheduler) -> None:
-    assert active.asked("POST", "/stats", CLUSTER_BODY, BEARER)[0] == 405
-    assert active.asked("DELETE", "/", "", BEARER)[0] == 405
+    assert active.http_request("POST", "/stats", CLUSTER_BODY, BEARER)[0] == 405
+    assert active.http_request("DELETE", "/", "", BEARER)[0] == 405
 
 
 @pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
 def test_command_paths_reject_get_with_405_despite_a_token(active: Scheduler, path: str) -> None:
-    assert active.asked("GET", path, CLUSTER_BODY, BEARER)[0] == 405
+    assert active.http_request("GET", path, CLUSTER_BODY, BEARER)[0] == 405
 
 
 def test_a_reseed_dry_run_needs_no_token_and_says_why_a_reseed_would_be_refused(
     active: Scheduler,
 ) -> None:
     """The result has fields for programs and lines for people."""
-    status, body = active.asked("GET", "/reseed/dry-run?member=etcd-1")
+    status, body = active.http_request("GET", "/reseed/dry-run?member=etcd-1")
     dry_run = json.loads(body)
     assert status == 200
     assert dry_run["refused"].startswith("not now: the phase is recovering")
     assert dry_run["lines"][-1] == f"nothing would be done: {dry_run['refused']}"
-    assert active.asked("GET", "/reseed/dry-run")[1] == body
+    assert active.http_request("GET", "/reseed/dry-run")[1] == body
 
 
 @pytest.mark.parametrize("path", EVENT_TYPE_BY_PATH)
@@ -214,7 +214,7 @@ def test_a_command_without_a_valid_token_gets_401(
     """The error is one line, and neither it nor the log contains the token."""
     with caplog.at_level(logging.DEBUG):
         headers = {"Authorization": authorization} if authorization else {}
-        status, message = active.asked("POST", path, CLUSTER_BODY, headers)
+        status, message = active.http_request("POST", path, CLUSTER_BODY, headers)
     assert (status, message.count("\n")) == (401, 1)
     assert TOKEN not in message + caplog.text
     assert not active.runtime.model.record.uninstalling
@@ -223,8 +223,8 @@ def test_a_command_without_a_valid_token_gets_401(
 def test_each_command_is_recorded_with_the_name_of_its_token(active: Scheduler) -> None:
     """The client may send `name:token`, as in the token file."""
     for name, token in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
-        active.asked("POST", "/backup", "", {"Authorization": f"Bearer {token}"})
-        events = json.loads(active.asked("GET", "/v1/events")[1])["events"]
+        active.http_request("POST", "/backup", "", {"Authorization": f"Bearer {token}"})
+        events = json.loads(active.http_request("GET", "/v1/events")[1])["events"]
         (last,) = [event for event in events if event["kind"] == "order"][-1:]
         assert last["text"].startswith(f"{name} requested backup, which was refused: ")
         assert (last["about"]["by"], last["about"]["accepted"]) == (name, False)
@@ -234,7 +234,7 @@ def test_each_command_is_recorded_with_the_name_of_its_token(active: Scheduler) 
 def test_without_configured_tokens_commands_get_403_naming_the_flag(authorization: str) -> None:
     """An empty token is not accepted either."""
     with scheduler(tokens={}) as active:
-        status, message = active.asked(
+        status, message = active.http_request(
             "POST", "/uninstall", CLUSTER_BODY, {"Authorization": authorization}
         )
         assert (status, message.count("-admin-token-file")) == (403, 1)
@@ -256,20 +256,22 @@ def test_without_configured_tokens_commands_get_403_naming_the_flag(authorizatio
 def test_an_invalid_body_gets_400_with_a_one_line_reason(
     active: Scheduler, body: str, reason: str
 ) -> None:
-    status, message = active.asked("POST", "/uninstall", body, BEARER)
+    status, message = active.http_request("POST", "/uninstall", body, BEARER)
     assert (status, reason in message, message.count("\n")) == (400, True, 1)
 
 
 @pytest.mark.parametrize("names", ['"etcd-1"', "[1]", '{"a": 1}', "null"])
 def test_declare_dead_requires_a_nonempty_list_of_strings(active: Scheduler, names: str) -> None:
-    status, message = active.asked("POST", "/declare-dead", f'{{"members": {names}}}', BEARER)
+    status, message = active.http_request(
+        "POST", "/declare-dead", f'{{"members": {names}}}', BEARER
+    )
     assert (status, message) == (400, "'members' must be a list of strings\n")
-    status, message = active.asked("POST", "/declare-dead", '{"members": []}', BEARER)
+    status, message = active.http_request("POST", "/declare-dead", '{"members": []}', BEARER)
     assert (status, message) == (409, "name the members that are dead\n")
 
 
 def test_an_oversized_body_gets_413(active: Scheduler) -> None:
-    status, _message = active.asked("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
+    status, _message = active.http_request("POST", "/uninstall", " " * (MAX_BODY_BYTES + 1), BEARER)
     assert status == 413
 
 
@@ -278,11 +280,11 @@ def test_a_refused_command_gets_409_an_accepted_one_gets_202_and_both_are_logged
 ) -> None:
     with scheduler() as active, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
         wrong_cluster = json.dumps({"cluster": "another"})
-        assert active.asked("POST", "/uninstall", wrong_cluster, BEARER) == (
+        assert active.http_request("POST", "/uninstall", wrong_cluster, BEARER) == (
             409,
             "this scheduler manages cluster c, not another\n",
         )
-        status, message = active.asked("POST", "/uninstall", CLUSTER_BODY, BEARER)
+        status, message = active.http_request("POST", "/uninstall", CLUSTER_BODY, BEARER)
         assert (status, message.startswith("uninstalling cluster c: ")) == (202, True)
         assert active.runtime.model.record.uninstalling
     logged = [vars(record) for record in caplog.records if record.name == "etcdmesos.admin"]
@@ -298,7 +300,7 @@ def test_a_password_in_the_address_of_a_backup_is_not_logged(
 ) -> None:
     source = "https://backup:s3cr3t@store.example/etcd/c/latest"
     with caplog.at_level(logging.DEBUG):
-        _, message = active.asked("POST", "/restore", json.dumps({"source": source}), BEARER)
+        _, message = active.http_request("POST", "/restore", json.dumps({"source": source}), BEARER)
     logged = [str(vars(record)) for record in caplog.records]
     assert any("store.example" in line for line in logged)
     assert "s3cr3t" not in message + "".join(logged)
@@ -337,10 +339,10 @@ def test_an_admin_request_that_sets_its_own_request_number_is_rejected() -> None
 def test_events_after_an_id_are_returned_oldest_first() -> None:
     """A standby has its own events."""
     with scheduler(standby=True) as standby:
-        events = json.loads(standby.asked("GET", "/events")[1])
+        events = json.loads(standby.http_request("GET", "/events")[1])
         leadership = next(entry for entry in events if entry["kind"] == "leadership")
         assert HOLDER in leadership["text"]
-        later = json.loads(standby.asked("GET", f"/events?after={leadership['id']}")[1])
+        later = json.loads(standby.http_request("GET", f"/events?after={leadership['id']}")[1])
         assert [entry["id"] for entry in later] == list(
             range(leadership["id"] + 1, len(events) + 1)
         )
@@ -348,11 +350,11 @@ def test_events_after_an_id_are_returned_oldest_first() -> None:
 
 @pytest.mark.parametrize("after", ["-1", "x", "%0a", "1" * 30, "٣"])
 def test_an_invalid_event_id_gets_a_one_line_400(active: Scheduler, after: str) -> None:
-    status, message = active.asked("GET", f"/events?after={quote(after, safe='%')}")
+    status, message = active.http_request("GET", f"/events?after={quote(after, safe='%')}")
     assert (status, message.count("\n")) == (400, 1)
 
 
 def test_the_metrics_format_follows_the_accept_header(active: Scheduler) -> None:
-    assert 'etcd_mesos_role{role="leader"} 1.0' in active.asked("GET", "/metrics")[1]
+    assert 'etcd_mesos_role{role="leader"} 1.0' in active.http_request("GET", "/metrics")[1]
     openmetrics = {"Accept": "application/openmetrics-text; version=1.0.0"}
-    assert active.asked("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")
+    assert active.http_request("GET", "/metrics", "", openmetrics)[1].endswith("# EOF\n")

@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from tests.adapters.admin.proxy_reports import proxy_header, report_as_proxies
-from tests.adapters.mesos.test_sandboxes import mesos
+from tests.adapters.mesos.sandbox_server import stub_sandboxes
 from tests.cluster import make
 from tests.cluster.stage import Stage
 from tests.support.admin_stand import TOKEN, TOKENS, Scheduler, scheduler
@@ -122,7 +122,7 @@ class Dashboard:
         return f"http://127.0.0.1:{self.server.port}/"
 
     def get(self, path):
-        return Scheduler(None, f"127.0.0.1:{self.server.port}").asked("GET", path)
+        return Scheduler(None, f"127.0.0.1:{self.server.port}").http_request("GET", path)
 
 
 @contextmanager
@@ -140,7 +140,7 @@ def open_dashboard(window, story, logs=None, prepare=lambda _: None, **appearanc
         prepare(dashboard)
         window.open("about:blank")
         window.errors()  # discard those of earlier tests
-        window.look(**appearance)
+        window.set_viewport(**appearance)
         window.open(dashboard.url)
         yield dashboard
         window.open("about:blank")
@@ -462,7 +462,7 @@ panic: out of memory
 def open_log_viewer(window, content, guarded=False):
     """Open the log viewer for etcd-1, whose agent has `content` in every file."""
     agent = Dashboard("given healthy").snapshot[0].record.members[0].tasks[-1].agent_id
-    with mesos(content, agent=agent) as sandboxes:
+    with stub_sandboxes(content, agent=agent) as sandboxes:
         with open_dashboard(window, "given healthy", MemberLogs(sandboxes, guarded)):
             window.wait("document.querySelector(`[aria-label='Manage etcd-1']`)")
             window.click("[aria-label='Logs of etcd-1']")
@@ -545,7 +545,7 @@ def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, sche
         text = "<img src=x onerror=alert(1)> </script>" + 300 * "x"
         dashboard.events.add(HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True), 0.0)
         window.wait(CONTAINS_TEXT.format("events"), text)
-        window.picture(tmp_path / "page.png")
+        window.save_screenshot(tmp_path / "page.png")
         assert window.run("return document.documentElement.scrollWidth") == width
         assert window.run(OVERFLOWING) == []
         assert window.run("return document.images.length") == 0
@@ -565,7 +565,7 @@ def test_a_standby_shows_the_active_schedulers_status(window):
             assert window.run("return document.querySelector('#standby a').href") == active.url
             assert window.run("return document.getElementById('actions').innerText") == ""
             window.wait(CONTAINS_TEXT.format("incidents"), "Two machines failed")
-            assert standby.asked("GET", "/dashboard/leader/operations")[0] == 404
+            assert standby.http_request("GET", "/dashboard/leader/operations")[0] == 404
             active.server.close()
             window.wait(CONTAINS_TEXT.format("connection"), "No answer from the active scheduler")
             window.open("about:blank")
@@ -680,7 +680,7 @@ def test_proxies_are_listed_with_html_escaped_and_the_earliest_certificate_expir
         window.wait(
             CONTAINS_TEXT.format("findings"), f"1 proxy reports an expired certificate ({markup}"
         )
-        window.picture(tmp_path / "proxies.png")
+        window.save_screenshot(tmp_path / "proxies.png")
         assert window.texts("#proxies strong")[:3] == [markup, "app-2", "app-1"]
         assert window.texts("#proxies summary") == ["18 more"]
         assert window.run(f"return {PAGE_STATE}") == "good"

@@ -19,8 +19,8 @@ from etcdmesos.adapters.http.connection import MAX_CONNECTIONS
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli.daemon import raise_open_file_limit
 from tests.adapters.admin.proxy_reports import proxy_header
-from tests.cli.ctl.test_status import HEALTHY, showing
-from tests.cluster.test_report import staged
+from tests.cli.ctl.read_only_admin import HEALTHY, serve_admin_for_models
+from tests.cluster.setups import model_and_time_after
 from tests.support.waiting import LIMIT, until
 
 AS_PROXY = {"Etcd-Mesos-Proxy": proxy_header()}
@@ -54,7 +54,7 @@ def admin_port_with_open_file_limit(limit):
     with ExitStack() as stack:
         stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, original)
         resource.setrlimit(resource.RLIMIT_NOFILE, (limit, original[1]))
-        address = stack.enter_context(showing([staged(HEALTHY)]))
+        address = stack.enter_context(serve_admin_for_models([model_and_time_after(HEALTHY)]))
         raise_open_file_limit()
         yield address
 
@@ -80,9 +80,9 @@ def test_proxies_keep_their_connections_and_only_the_excess_is_refused():
 
 
 def test_proxies_share_a_response_briefly_but_an_operator_sees_every_change():
-    model, now = staged(HEALTHY)
+    model, now = model_and_time_after(HEALTHY)
     snapshots = [(model, now)]
-    with showing(snapshots) as address, closing(connect(address)) as client:
+    with serve_admin_for_models(snapshots) as address, closing(connect(address)) as client:
 
         def size_after(seconds, size, headers):
             record = evolve(model.record, target_size=size)
@@ -95,10 +95,10 @@ def test_proxies_share_a_response_briefly_but_an_operator_sees_every_change():
 
 
 def test_the_countdown_to_a_leader_transfer_is_never_stale():
-    model, now = staged(HEALTHY)
+    model, now = model_and_time_after(HEALTHY)
     model = evolve(model, leader_transfer=evolve(model.leader_transfer, due_at=now + 5))
     snapshots = [(model, now)]
-    with showing(snapshots) as address:
+    with serve_admin_for_models(snapshots) as address:
         for seconds in (0.0, 0.05, 0.1):
             snapshots.append((model, now + seconds))
             stats = json.loads(get_once(address, "/stats")[1])

@@ -11,14 +11,19 @@ from etcdmesos.cli import ctl
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.units import iso
 from tests.adapters.admin.proxy_reports import proxy_header, report_as_proxies
-from tests.cli.ctl.test_status import HEALTHY, ONE_DEAD, on_a_terminal, showing
+from tests.cli.ctl.read_only_admin import (
+    HEALTHY,
+    ONE_DEAD,
+    ctl_terminal_output,
+    serve_admin_for_models,
+)
 from tests.cluster.documented import status_validator
-from tests.cluster.test_report import staged
+from tests.cluster.setups import model_and_time_after
 from tests.support.admin_stand import Scheduler, scheduler
 
 
 def get_json(admin, path="/v1/status"):
-    return json.loads(admin.asked("GET", path)[1])
+    return json.loads(admin.http_request("GET", path)[1])
 
 
 def proxy_hosts(admin):
@@ -28,8 +33,8 @@ def proxy_hosts(admin):
 @contextmanager
 def admin_after(story):
     """Yield the admin port at the end of `story`, and the Unix time at which its clock stands."""
-    model, now = staged(story)
-    with showing([(model, now)]) as address:
+    model, now = model_and_time_after(story)
+    with serve_admin_for_models([(model, now)]) as address:
         yield Scheduler(None, address), model.unix_time(now)
 
 
@@ -62,7 +67,7 @@ def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_ren
         findings = get_json(admin, "/v1/findings")["findings"]
         assert [finding["reason"] for finding in findings] == reasons
         assert status.document["findings"] == findings
-        metrics = admin.asked("GET", "/metrics")[1]
+        metrics = admin.http_request("GET", "/metrics")[1]
         assert f'etcd_mesos_findings{{name="proxy_certificate"}} {len(reasons)}.0' in metrics
         assert "app-1" not in metrics
         text = status_text(capsys, admin)
@@ -90,9 +95,9 @@ def test_a_proxy_is_not_listed_if_its_header_is_malformed_or_names_another_frame
 
 
 def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
-    model, now = staged(HEALTHY)
+    model, now = model_and_time_after(HEALTHY)
     snapshots = [(model, now)]
-    with showing(snapshots) as address:
+    with serve_admin_for_models(snapshots) as address:
         admin = Scheduler(None, address)
         report_as_proxies(admin, proxy_header(host="running"), proxy_header(host="stopped"))
         snapshots.append((model, now + LISTED_SECONDS - 1))
@@ -105,7 +110,7 @@ def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
 def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_warning(capsys):
     paths = ("/stats", "/healthz", "/events", "/v1/incidents")
     with admin_after(HEALTHY) as (admin, now):
-        responses = [admin.asked("GET", path) for path in paths]
+        responses = [admin.http_request("GET", path) for path in paths]
         status = get_json(admin)
         line_count = status_text(capsys, admin).count("\n")
         report_as_proxies(admin, proxy_header(host="real"))
@@ -121,7 +126,7 @@ def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_w
         [finding] = flooded["findings"]
         assert f"{MAX_PROXIES - 1} proxies" in finding["text"]
         assert flooded | {"proxies": [], "findings": []} == status
-        assert [admin.asked("GET", path) for path in paths] == responses
+        assert [admin.http_request("GET", path) for path in paths] == responses
         assert status_text(capsys, admin).count("\n") <= line_count + 3
         assert status_text(capsys, admin, "-v").count("Proxy: ") == MAX_PROXIES
 
@@ -131,7 +136,7 @@ def test_ctl_status_fits_the_screen_despite_long_proxy_names():
         report_as_proxies(
             admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc")
         )
-        screen = on_a_terminal(f"-admin={admin.address}", "status", NO_COLOR="1")
+        screen = ctl_terminal_output(f"-admin={admin.address}", "status", NO_COLOR="1")
     assert "etcd-2 is dead" in screen
     assert len(screen.splitlines()) < 24
 

@@ -10,7 +10,7 @@ from etcdmesos.adapters.admin import watch
 from etcdmesos.adapters.admin.watch import MAX_STREAMS
 from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.cluster.status import v1 as v1_bodies
-from tests.cluster.test_report import staged
+from tests.cluster.setups import model_and_time_after
 from tests.support.admin_stand import HOLDER, TOKEN, scheduler
 from tests.support.waiting import until
 
@@ -58,7 +58,7 @@ def test_watch_sends_the_status_and_then_live_events(active):
         assert response.getheader("Content-Type").startswith("text/event-stream")
         stream = read_messages(response)
         status = next(message for message in stream if message.get("event") == "status")
-        assert json.loads(status["data"]) == json.loads(active.asked("GET", "/v1/status")[1])
+        assert json.loads(status["data"]) == json.loads(active.http_request("GET", "/v1/status")[1])
         active.runtime.post(Disconnected(reason="the cable is out"))
         event = json.loads(next_event_with(response, "the cable is out")["data"])
         assert (event["kind"], event["warning"]) == ("master", True)
@@ -79,7 +79,7 @@ def test_a_new_watch_starts_with_the_current_status_instead_of_a_cached_one(monk
         assert phase() == "recovering"
         token = {"Authorization": f"Bearer {TOKEN}"}
         body = json.dumps({"cluster": "c"})
-        assert running.asked("POST", "/v1/operations/uninstall", body, token)[0] == 202
+        assert running.http_request("POST", "/v1/operations/uninstall", body, token)[0] == 202
         assert phase() == "uninstalling"
 
 
@@ -95,10 +95,10 @@ def test_a_resumed_watch_starts_after_the_last_event_id(active):
                 message for message in read_messages(response) if message.get("event") == "event"
             )
             assert "the second" in event["data"]
-    events = json.loads(active.asked("GET", f"/v1/events?after={first}")[1])["events"]
+    events = json.loads(active.http_request("GET", f"/v1/events?after={first}")[1])["events"]
     assert "the second" in events[0]["text"]
-    everything = active.asked("GET", "/v1/events")[1]
-    assert active.asked("GET", "/v1/events?after=00000000-7")[1] == everything
+    everything = active.http_request("GET", "/v1/events")[1]
+    assert active.http_request("GET", "/v1/events?after=00000000-7")[1] == everything
 
 
 def test_an_idle_watch_sends_heartbeats(active, monkeypatch):
@@ -112,7 +112,7 @@ def test_watchers_over_the_limit_get_503_until_others_leave(active):
     with ExitStack() as stack:
         for _ in range(MAX_STREAMS):
             assert stack.enter_context(open_watch(active)).status == 200
-        status, body = active.asked("GET", "/v1/watch")
+        status, body = active.http_request("GET", "/v1/watch")
         assert (status, json.loads(body)["status"]) == (503, 503)
 
     def accepts_a_watcher():
@@ -133,7 +133,7 @@ def test_watchers_over_the_limit_get_503_until_others_leave(active):
     ],
 )
 def test_errors_are_json(active, method, path, status, detail):
-    actual_status, body = active.asked(method, path)
+    actual_status, body = active.http_request(method, path)
     error = json.loads(body)
     assert (actual_status, error["status"]) == (status, status)
     assert detail in error["detail"]
@@ -144,7 +144,7 @@ def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster()
     def post_operation(running, name, arguments, token=TOKEN):
         headers = {"Authorization": f"Bearer {token}"}
         path = f"/v1/operations/{name}"
-        status, body = running.asked("POST", path, json.dumps(arguments), headers)
+        status, body = running.http_request("POST", path, json.dumps(arguments), headers)
         return status, json.loads(body)
 
     with scheduler(standby=True) as standby:
@@ -153,7 +153,9 @@ def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster()
     with scheduler() as running:
         names = [
             operation["name"]
-            for operation in json.loads(running.asked("GET", "/v1/operations")[1])["operations"]
+            for operation in json.loads(running.http_request("GET", "/v1/operations")[1])[
+                "operations"
+            ]
         ]
         assert "uninstall" in names
         assert post_operation(running, "uninstall", {"cluster": "c"}, "wrong")[0] == 401
@@ -168,19 +170,19 @@ def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster()
 
 def test_a_dry_run_takes_the_operations_arguments_in_the_query(active):
     path = "/v1/operations/declare-dead/dry-run"
-    dry_run = json.loads(active.asked("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
+    dry_run = json.loads(active.http_request("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
     assert dry_run["refused"] == "there is no member etcd-1; the members are: none"
-    status, body = active.asked("GET", path)
+    status, body = active.http_request("GET", path)
     assert (status, "'members' is missing" in json.loads(body)["detail"]) == (400, True)
 
 
 def test_a_head_request_to_the_watch_endpoint_returns_200_without_streaming(active):
-    assert active.asked("HEAD", "/v1/watch") == (200, "")
+    assert active.http_request("HEAD", "/v1/watch") == (200, "")
 
 
 def test_prometheus_targets_list_the_live_members():
     """The format is that of http_sd_configs.  A member that has not joined has no metrics."""
-    model, now = staged("given healthy\nfailed etcd-2")
+    model, now = model_and_time_after("given healthy\nfailed etcd-2")
     first, *_ = targets = v1_bodies.targets(model, now)
     assert first == {
         "targets": ["10.0.0.97:31001"],

@@ -18,11 +18,18 @@ from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.backups.drill import Drill
 from etcdmesos.cluster.state.commands import DrillBackup
 from etcdmesos.cluster.state.events import CommandFailed
-from tests.adapters.etcd.test_hashing import hashed
+from tests.adapters.etcd.member_hashes import hash_members
 from tests.cluster import backed_up
 from tests.end_to_end.json_api import call, put
 from tests.support.damage import break_entry, overwrite
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, enable_users, etcd_cluster, etcdctl
+from tests.support.real_etcd import (
+    REQUEST_TIMEOUT,
+    VERSIONS,
+    binary,
+    enable_users,
+    etcd_cluster,
+    etcdctl,
+)
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -41,7 +48,7 @@ class DrillSource:
             (folder / name).mkdir()
         put(self.url, "account", "balance=1000")
         put(self.url, "unread", "x")
-        self.hash = hashed(cluster).hashes["m0"]
+        self.hash = hash_members(cluster).hashes["m0"]
         tool = binary(self.version, "etcdctl" if self.version < "3.5" else "etcdutl")
         version = tuple(map(int, self.version.split(".")))
         self.tools = Tools(
@@ -68,7 +75,7 @@ class DrillSource:
             data_hash=self.hash,
             **fields,
         )
-        self.repository().verify_and_commit(manifest, seconds=PATIENCE)
+        self.repository().verify_and_commit(manifest, seconds=REQUEST_TIMEOUT)
         return manifest
 
     def run_drill(self, manifest, **tools):
@@ -77,8 +84,8 @@ class DrillSource:
         with closing(
             DrillPort(events.put, self.target, CLUSTER, evolve(self.tools, **tools))
         ) as port:
-            port.submit(DrillBackup(manifest=manifest, seconds=PATIENCE))
-            event = events.get(timeout=4 * PATIENCE)
+            port.submit(DrillBackup(manifest=manifest, seconds=REQUEST_TIMEOUT))
+            event = events.get(timeout=4 * REQUEST_TIMEOUT)
         print(event)  # a failed test shows why the drill failed
         assert not list((self.folder / "scratch").iterdir())
         return event if isinstance(event, CommandFailed) else event.drill
@@ -100,7 +107,7 @@ def test_a_restore_drill_passes_despite_later_writes_authentication_and_an_alarm
 
 def back_up_and_log(source, *values):
     """Take a backup, then log one segment per value.  Return the manifest and the segment files."""
-    cluster_id = Gateway(source.url, PATIENCE).status().cluster_id
+    cluster_id = Gateway(source.url, REQUEST_TIMEOUT).status().cluster_id
     manifest = source.back_up(cluster_id=cluster_id)
     tail = Tail(cluster_id, manifest.revision, LogClock())
     with closing(Watch(source.url, cluster_id, manifest.revision, tail.add)):
@@ -137,8 +144,8 @@ def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash
 ):
     manifest, _ = back_up_and_log(source, "a", "b", "balance=0400")
     for revision in (manifest.revision + 1, manifest.revision + 3 - kept_revisions):
-        Gateway(source.url, PATIENCE).compact(revision)
-    source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+        Gateway(source.url, REQUEST_TIMEOUT).compact(revision)
+    source.repository().log.write_hash(NAME, hash_members(source.cluster).hashes["m0"])
     drill = source.run_drill(manifest)
     assert (drill.passed_with_intact_log, drill.hash_compared, drill.log_matches) == (
         True,
@@ -147,7 +154,7 @@ def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash
     )
     next(source.folder.rglob("*.hash")).unlink()
     overwrite(source.database, b"balance=0400", b"balance=0900")
-    source.repository().log.write_hash(NAME, hashed(source.cluster).hashes["m0"])
+    source.repository().log.write_hash(NAME, hash_members(source.cluster).hashes["m0"])
     drill = source.run_drill(manifest)
     assert (drill.passed, drill.log_matches) == (True, False)
     assert "its change log differs from the members' data" in drill.result
@@ -166,7 +173,7 @@ def test_a_restore_drill_fails_if_etcd_cannot_start_from_the_backup(source):
 
 
 def test_a_restore_drill_skips_the_hash_comparison_after_a_compaction(source):
-    Gateway(source.url, PATIENCE).compact(put(source.url, "account", "closed"))
+    Gateway(source.url, REQUEST_TIMEOUT).compact(put(source.url, "account", "closed"))
     drill = source.run_drill(source.back_up())
     assert (drill.failure, drill.hash_compared) == ("", False)
 

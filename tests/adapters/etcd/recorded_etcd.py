@@ -17,7 +17,7 @@ from etcdmesos.adapters.etcd.grpc_call import call_grpc
 from etcdmesos.adapters.etcd.snapshot import LiveSnapshot
 from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.backups.changes import Change, Revision
-from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, binary
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, EtcdProcess, binary
 from tests.support.waiting import LIMIT, until
 
 ALL_KEYS = {1: b"\0", 2: b"\0"}
@@ -38,11 +38,13 @@ class Etcd:
 
     def stream(self, method: str, request: bytes):
         method = f"/etcdserverpb.{method}"
-        return call_grpc(self.url, method, request, idle_seconds=PATIENCE, seconds=LIMIT)
+        return call_grpc(self.url, method, request, idle_seconds=REQUEST_TIMEOUT, seconds=LIMIT)
 
     def call(self, method: str, fields: dict | bytes = b"") -> Message:
         request = encode_message(fields) if isinstance(fields, dict) else fields
-        return Message(self._channel.unary_unary(f"/etcdserverpb.{method}")(request, PATIENCE))
+        return Message(
+            self._channel.unary_unary(f"/etcdserverpb.{method}")(request, REQUEST_TIMEOUT)
+        )
 
     def revision(self) -> int:
         return self.call("KV/Range", {1: b"none"}).get_messages(1)[0].get_int(3)
@@ -68,7 +70,7 @@ class Etcd:
         self.call("KV/Compact", {1: revision, 2: 1})
 
     def save(self, path: Path) -> Path:
-        with LiveSnapshot(self.url, idle_seconds=PATIENCE, seconds=LIMIT) as snapshot:
+        with LiveSnapshot(self.url, idle_seconds=REQUEST_TIMEOUT, seconds=LIMIT) as snapshot:
             path.write_bytes(b"".join(snapshot))
         return path
 

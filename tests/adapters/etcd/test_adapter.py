@@ -33,7 +33,13 @@ from etcdmesos.etcd.errors import is_scheduler_delay
 from etcdmesos.etcd.members import Alarm
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.support.real_etcd import (
+    REQUEST_TIMEOUT,
+    VERSIONS,
+    EtcdCluster,
+    EtcdProcess,
+    etcd_cluster,
+)
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -50,7 +56,7 @@ class Probes:
         self.adapter = EtcdAdapter(self.events.put, **options)
 
     def next_event(self) -> Event:
-        return self.events.get(timeout=2 * PATIENCE)
+        return self.events.get(timeout=2 * REQUEST_TIMEOUT)
 
     def health(self, member: EtcdProcess) -> Event:
         self.adapter.submit(ProbeMember(member=member.name, client_url=member.client_url))
@@ -63,7 +69,7 @@ class Probes:
 
 @pytest.fixture
 def probes() -> Iterator[Probes]:
-    yield from _yield_probes(PATIENCE)
+    yield from _yield_probes(REQUEST_TIMEOUT)
 
 
 @pytest.fixture

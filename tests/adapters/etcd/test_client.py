@@ -20,7 +20,7 @@ from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.http import Deadline, send_request
 from etcdmesos.adapters.etcd.user import EtcdUser
 from tests.support.real_etcd import (
-    PATIENCE,
+    REQUEST_TIMEOUT,
     VERSIONS,
     EtcdCluster,
     EtcdProcess,
@@ -51,7 +51,7 @@ def endpoints(cluster: EtcdCluster) -> str:
 
 
 def connect(cluster: EtcdCluster, user: str = ROOT) -> Any:
-    return cluster_client(endpoints(cluster).split(","), PATIENCE, *user.split(":"))
+    return cluster_client(endpoints(cluster).split(","), REQUEST_TIMEOUT, *user.split(":"))
 
 
 def wait_for_token_expiry() -> None:
@@ -83,7 +83,7 @@ def test_acquire_waits_until_the_lock_is_released_or_it_times_out(etcd: EtcdClus
         time.sleep(0.5)
         assert not acquisition.done()
         assert held_lock.release()
-        assert acquisition.result(PATIENCE)
+        assert acquisition.result(REQUEST_TIMEOUT)
         assert (held_lock.is_acquired(), other_lock.is_acquired()) == (False, True)
         assert other_lock.refresh()[0].TTL == 60
 
@@ -100,7 +100,7 @@ def test_a_with_block_waits_for_the_lock_beyond_the_default_timeout(etcd: EtcdCl
             acquisition = thread.submit(enter_lock)
             with pytest.raises(TimeoutError):
                 acquisition.result(12.0)
-        assert acquisition.result(PATIENCE)
+        assert acquisition.result(REQUEST_TIMEOUT)
 
 
 def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdCluster) -> None:
@@ -144,8 +144,8 @@ def test_a_client_fails_over_from_a_member_without_quorum(version: str, tmp_path
     ):
         urls = [losing_quorum.members[0].client_url, healthy.members[0].client_url]
         with (
-            cluster_client(urls, PATIENCE) as client,
-            cluster_client(urls, PATIENCE) as lease_client,
+            cluster_client(urls, REQUEST_TIMEOUT) as client,
+            cluster_client(urls, REQUEST_TIMEOUT) as lease_client,
         ):
             events, _ = client.watch("key")
             client.put("key", "before")
@@ -164,7 +164,7 @@ def test_a_client_fails_over_from_a_member_without_quorum(version: str, tmp_path
 def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
     """During an election no member has a leader, and etcd holds the write until there is one."""
     with etcd_cluster(VERSIONS[-1], 2, tmp_path) as cluster:
-        with cluster_client(endpoints(cluster).split(","), PATIENCE) as client:
+        with cluster_client(endpoints(cluster).split(","), REQUEST_TIMEOUT) as client:
             client.put("key", "before")
             first, second = cluster.members
             second.kill()
@@ -176,7 +176,7 @@ def test_a_write_waits_for_a_leader(tmp_path: Path) -> None:
 def test_a_watching_client_does_not_spin_while_all_members_are_down(tmp_path: Path) -> None:
     """The client could otherwise retry hundreds of times a second."""
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
-        with cluster_client([cluster.members[0].client_url], PATIENCE) as client:
+        with cluster_client([cluster.members[0].client_url], REQUEST_TIMEOUT) as client:
             events, _ = client.watch("key")
             cluster.members[0].kill()
             with pytest.raises(discovery.etcd3.exceptions.ConnectionFailedError):
@@ -208,7 +208,7 @@ def test_list_members_works_over_ipv6(tmp_path: Path) -> None:
         member.client_url = member.client_url.replace("127.0.0.1", "[::1]")
         member.start(f"m={member.peer_url}")
         until(member.leader, "it serves")
-        listed = GrpcGateway(member.client_url, PATIENCE).list_members()
+        listed = GrpcGateway(member.client_url, REQUEST_TIMEOUT).list_members()
         assert [entry.name for entry in listed.members] == ["m"]
 
 
@@ -223,13 +223,13 @@ def set_password(cluster: EtcdCluster, old: str, new: str) -> None:
     url = cluster.members[0].client_url
     root = EtcdUser(lambda: ("root", old))
     change = {"name": "root", "password": new}
-    Gateway(url, PATIENCE, root).call("/v3/auth/user/changepw", change)
+    Gateway(url, REQUEST_TIMEOUT, root).call("/v3/auth/user/changepw", change)
 
 
 def _login_count(cluster: EtcdCluster) -> int:
     """Return the first member's count of logins, each of which costs a slow hash."""
     metrics = send_request(
-        cluster.members[0].client_url, "/metrics", Deadline.from_now(PATIENCE)
+        cluster.members[0].client_url, "/metrics", Deadline.from_now(REQUEST_TIMEOUT)
     ).body.decode()
     return sum(
         int(line.split()[-1])

@@ -9,7 +9,13 @@ import pytest
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm
-from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdCluster, EtcdProcess, etcd_cluster
+from tests.support.real_etcd import (
+    REQUEST_TIMEOUT,
+    VERSIONS,
+    EtcdCluster,
+    EtcdProcess,
+    etcd_cluster,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
@@ -22,7 +28,7 @@ def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
     member.kill()
     initial = ",".join(f"{peer.name}={peer.peer_url}" for peer in cluster.members)
     member.start(initial, options=cluster.options)
-    gateway = Gateway(member.client_url, PATIENCE)
+    gateway = Gateway(member.client_url, REQUEST_TIMEOUT)
     until(lambda: gateway.call("/v3/kv/range", KEY), "the member serves", ignoring=(GatewayError,))
     return gateway
 
@@ -33,7 +39,7 @@ def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_wr
     with etcd_cluster(version, 3, tmp_path) as cluster:
         leader = cluster.leading()
         stopped = next(member for member in cluster.members if member is not leader)
-        gateway = Gateway(leader.client_url, PATIENCE)
+        gateway = Gateway(leader.client_url, REQUEST_TIMEOUT)
         stopped.kill()
         lease = gateway.call("/v3/lease/grant", {"TTL": 600})["ID"]
         last_revision = gateway.call("/v3/kv/put", {**KEY, "lease": lease})["header"]["revision"]
@@ -59,7 +65,7 @@ def test_writes_rejected_while_the_cluster_was_read_only_are_not_applied_on_rest
     """After a raft snapshot, a restart no longer replays the entry that raised the alarm."""
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=10") as cluster:
         (member,) = cluster.members
-        gateway = Gateway(member.client_url, PATIENCE)
+        gateway = Gateway(member.client_url, REQUEST_TIMEOUT)
         alarm = closing_alarm(gateway.status().cluster_id)
         revision = stop_writes(gateway, alarm).revision
         for _ in range(22):

@@ -19,7 +19,7 @@ from etcdmesos.etcd.members import MAX_MEASURED_TXN_OPS, Alarm, FoundMember, V2A
 from etcdmesos.statemachine.step import CommandDone
 from tests.support.free_ports import free_port
 from tests.support.old_etcd import new_ca, old_member, old_tls
-from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, enable_users, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, EtcdProcess, enable_users, etcdctl
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -28,7 +28,7 @@ NO_GATEWAY = "--enable-grpc-gateway=false"
 
 
 def examine_member(member: EtcdProcess, finder: Finder | None = None) -> FoundMember:
-    [report] = (finder or Finder(PATIENCE)).find([member.client_url]).members
+    [report] = (finder or Finder(REQUEST_TIMEOUT)).find([member.client_url]).members
     return report
 
 
@@ -50,7 +50,7 @@ def test_an_external_etcd_can_be_probed_and_reconfigured_without_its_json_gatewa
         assert report.options["max-txn-ops"] == "128"
 
         events: list[object] = []
-        limits = {f"{kind}_timeout": PATIENCE for kind in ("probe", "progress", "change")}
+        limits = {f"{kind}_timeout": REQUEST_TIMEOUT for kind in ("probe", "progress", "change")}
         port = EtcdAdapter(events.append, **limits)
         target = {"client_url": member.client_url, "outside": True}
 
@@ -94,13 +94,13 @@ def test_probing_detects_etcd_options_that_were_set_by_environment_variables(
         assert report.options["max-txn-ops"] == str(min(operations, MAX_MEASURED_TXN_OPS))
         assert member.status().revision == 1
         put = urllib.request.Request(f"{member.client_url}/v2/keys/a?value=b", method="PUT")
-        urllib.request.urlopen(put, timeout=PATIENCE).close()
+        urllib.request.urlopen(put, timeout=REQUEST_TIMEOUT).close()
         assert examine_member(member).v2 is V2Api.IN_USE
 
 
 def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
     with old_member(tmp_path, VERSIONS[0], NO_GATEWAY) as member:
-        gateway = GrpcGateway(member.client_url, PATIENCE)
+        gateway = GrpcGateway(member.client_url, REQUEST_TIMEOUT)
         etcdctl(member.version, member.client_url, "put", "key", "value")
         health = gateway.status()
         assert health.revision == 2
@@ -128,7 +128,7 @@ def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
     with old_member(
         tmp_path, version, *options, "--bcrypt-cost=4", tls_identity=tls_identity
     ) as member:
-        finder, urls = Finder(PATIENCE, tls_identity=tls_identity), [member.client_url]
+        finder, urls = Finder(REQUEST_TIMEOUT, tls_identity=tls_identity), [member.client_url]
         assert finder.find(urls).refusal == ""
         report = examine_member(member, finder)
         assert (report.quota, report.v2, report.unmeasured) == (2 << 30, V2Api.OFF, "")
@@ -178,7 +178,7 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
         report = examine_member(
             member,
             Finder(
-                PATIENCE,
+                REQUEST_TIMEOUT,
                 tls_identity=tls_identity,
                 issue_trial_identity=trial_identity_issuer(authority, "etcd-new"),
             ),

@@ -20,7 +20,14 @@ from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.end_to_end.json_api import put
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, PATIENT, VERSIONS, EtcdCluster, binary, etcd_cluster
+from tests.support.real_etcd import (
+    ETCDCTL_TIMEOUT_FLAGS,
+    REQUEST_TIMEOUT,
+    VERSIONS,
+    EtcdCluster,
+    binary,
+    etcd_cluster,
+)
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -48,12 +55,12 @@ def test_status_of_a_single_member_matches_etcdctl(single_member: EtcdCluster) -
     """Ids, indexes, sizes and revision agree with etcdctl's own reading."""
     [member] = single_member.members
     post(member.client_url, "/v3/kv/put", {"key": "YQ==", "value": "Yg=="})
-    gateway = Gateway(member.client_url, PATIENCE)
+    gateway = Gateway(member.client_url, REQUEST_TIMEOUT)
     etcdctl = [
         str(binary(single_member.version, "etcdctl")),
         "--endpoints",
         member.client_url,
-        *PATIENT,
+        *ETCDCTL_TIMEOUT_FLAGS,
     ]
 
     def read_both_statuses() -> tuple[MemberHealth, dict[str, Any]] | None:
@@ -78,7 +85,7 @@ def test_status_of_a_single_member_matches_etcdctl(single_member: EtcdCluster) -
 
 def test_reading_alarms_adds_no_raft_entry(single_member: EtcdCluster) -> None:
     """NOSPACE and CORRUPT show in Status, and reading them leaves the commit index alone."""
-    gateway = Gateway(single_member.members[0].client_url, PATIENCE)
+    gateway = Gateway(single_member.members[0].client_url, REQUEST_TIMEOUT)
     member_id = str(int(gateway.status().member_id, 16))
     for alarm in ("NOSPACE", "CORRUPT"):
         activate = {"action": "ACTIVATE", "memberID": member_id, "alarm": alarm}
@@ -96,7 +103,7 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
     version: str, tmp_path: Path
 ) -> None:
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
-        gateway = Gateway(cluster.members[0].client_url, PATIENCE)
+        gateway = Gateway(cluster.members[0].client_url, REQUEST_TIMEOUT)
 
         def finish_change() -> None:
             """Write a key, because raft silently drops a membership change that follows too
@@ -126,11 +133,11 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
 
         finish_change()
         learner = cluster.add_learner()
-        health = Gateway(learner.client_url, PATIENCE).status()
+        health = Gateway(learner.client_url, REQUEST_TIMEOUT).status()
         assert health.learner
         assert health.leader
         assert not health.is_serving_voter
-        refused = expect_gateway_error(Gateway(learner.client_url, PATIENCE).list_members)
+        refused = expect_gateway_error(Gateway(learner.client_url, REQUEST_TIMEOUT).list_members)
         assert refused.certain
         assert "learner" in str(refused)
 
@@ -164,7 +171,7 @@ def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
                 member.kill()
         until(lambda: not survivor.status().leader, "the survivor knows no leader")
         gateway, quick_gateway = (
-            Gateway(survivor.client_url, PATIENCE),
+            Gateway(survivor.client_url, REQUEST_TIMEOUT),
             Gateway(survivor.client_url, 2.0),
         )
         health = gateway.status()
@@ -227,7 +234,7 @@ def test_a_bad_response_counts_as_a_definite_failure_only_if_etcd_refused_the_ca
 ) -> None:
     """Only a refusal by etcd itself is a certain failure."""
     with peer(answering(answer)) as url:
-        error = expect_gateway_error(Gateway(url, PATIENCE).status)
+        error = expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status)
     assert str(error).startswith(reason)
     assert error.outcome is outcome
     assert error.certain is (outcome is Outcome.REFUSED)
@@ -241,7 +248,7 @@ def test_a_rejected_common_name_is_an_authentication_error() -> None:
     """
     body = b"CommonName of client sending a request against gateway will be ignored and not used"
     with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + body)) as url:
-        message = str(expect_gateway_error(Gateway(url, PATIENCE).status))
+        message = str(expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status))
     assert is_auth_or_tls_error(message)
     assert "creates one without it" in message
 
@@ -252,7 +259,7 @@ def test_status_pads_ids_to_16_hex_digits_and_uses_defaults_for_omitted_fields()
     body = b'{"header":%b,"version":"3.5.30","errors":["x","memberID:1 alarm:NOSPACE "]}' % header
     answer = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
     with peer(answering(answer)) as url:
-        health = Gateway(url, PATIENCE).status()
+        health = Gateway(url, REQUEST_TIMEOUT).status()
     assert (health.cluster_id, health.member_id) == ("0" * 15 + "1", "f" * 16)
     assert (health.leader, health.learner, health.commit_index) == ("", False, 0)
     assert (health.alarms, health.errors) == ((Alarm("0" * 15 + "1", "NOSPACE"),), ("x",))
@@ -266,7 +273,7 @@ def test_an_alarm_is_parsed_with_one_or_two_spaces_after_the_member_id(alarm_tex
     with peer(
         answering(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body))
     ) as url:
-        assert Gateway(url, PATIENCE).status().alarms == (Alarm("0" * 15 + "1", "CORRUPT"),)
+        assert Gateway(url, REQUEST_TIMEOUT).status().alarms == (Alarm("0" * 15 + "1", "CORRUPT"),)
 
 
 def test_overlong_text_from_a_member_is_truncated() -> None:
@@ -275,10 +282,10 @@ def test_overlong_text_from_a_member_is_truncated() -> None:
     status_body = b'{"header":%b,"version":"%b","errors":["%b"]}' % (header, long_text, long_text)
     error_body = b'{"code":2,"message":"%b"}' % long_text
     with peer(answering(_http_response(200, status_body))) as url:
-        health = Gateway(url, PATIENCE).status()
+        health = Gateway(url, REQUEST_TIMEOUT).status()
     assert len(health.version) + len(health.errors[0]) < 4000
     with peer(answering(_http_response(500, error_body))) as url:
-        assert len(str(expect_gateway_error(Gateway(url, PATIENCE).status))) < 4000
+        assert len(str(expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status))) < 4000
 
 
 def _http_response(status: int, body: bytes) -> bytes:

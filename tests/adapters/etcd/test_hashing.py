@@ -11,7 +11,7 @@ from etcdmesos.etcd.hashes import compare
 from tests.adapters.etcd.member_hashes import hash_members
 from tests.end_to_end.json_api import call, put, to_base64
 from tests.support.damage import overwrite
-from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, enable_users, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -45,7 +45,7 @@ def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enab
     """At the compacted revision 3.4 refuses a hash by number, and 3.5 has a stored one."""
     url = cluster.members[0].client_url
     put(url, "account", "balance=1000")
-    Gateway(url, PATIENCE).compact(put(url, "later", "yes"))
+    Gateway(url, REQUEST_TIMEOUT).compact(put(url, "later", "yes"))
     enable_users(cluster.version, url, "root:secret")
     root = EtcdUser(lambda: ("root", "secret"))
     assert wait_for_full_comparison(cluster, root).differing == set()
@@ -78,7 +78,7 @@ def test_comparing_hashes_finds_a_member_that_is_missing_writes(cluster):
     until(lacks_writes, "m0 lacks two writes")
     overwrite(database, b"balance=9000", b"balance=1000")
     until(lambda: compare_hashes(cluster).differing == {"m0"}, "the idle member differs")
-    Gateway(url, PATIENCE).compact(cluster.members[1].status().revision)
+    Gateway(url, REQUEST_TIMEOUT).compact(cluster.members[1].status().revision)
     until(
         lambda: compare_hashes(cluster).differing == {"m0"},
         "the member differs below the compaction",

@@ -18,7 +18,7 @@ from etcdmesos.cluster.state.events import MemberDefragmented
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, Event
 from tests.adapters.etcd.peers import peer, relaying
-from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, etcd_cluster, etcdctl
 from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
@@ -44,7 +44,7 @@ def run_command(command: Command) -> Event:
 
 
 def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> None:
-    gateway = Gateway(etcd, PATIENCE)
+    gateway = Gateway(etcd, REQUEST_TIMEOUT)
     command = Defragment(member="m0", client_url=etcd, revision=gateway.status().revision)
     for _ in range(2):
         event = run_command(command)
@@ -97,9 +97,9 @@ def test_a_defragmenting_member_is_distinguished_from_a_stuck_member(
     """Status blocks in both cases, but the metrics show a defragmentation."""
     with peer(_busy_member_handler(etcd, defragmenting)) as url:
         if defragmenting:
-            health = Gateway(url, PATIENCE).status()
+            health = Gateway(url, REQUEST_TIMEOUT).status()
             assert health.defragmenting
-            assert health.member_id == Gateway(etcd, PATIENCE).status().member_id
+            assert health.member_id == Gateway(etcd, REQUEST_TIMEOUT).status().member_id
         else:
             with pytest.raises(GatewayError, match="no answer within 2 s"):
                 Gateway(url, 2.0).status()

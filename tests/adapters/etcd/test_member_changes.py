@@ -18,7 +18,7 @@ from tests.adapters.etcd.grpc_peer import Answer, serving
 from tests.adapters.etcd.peers import peer, relaying
 from tests.support.free_ports import free_port
 from tests.support.old_etcd import old_member, old_tls
-from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, enable_users, etcdctl
 
 pytestmark = pytest.mark.real
 
@@ -30,13 +30,13 @@ def member(request, tmp_path):
         yield member
 
 
-def add_learner(url, timeout=PATIENCE, **options):
+def add_learner(url, timeout=REQUEST_TIMEOUT, **options):
     """Return the class of the resulting event, and its reason."""
     events = queue.SimpleQueue()
     peer_url = f"http://127.0.0.1:{free_port()}"
     with closing(EtcdAdapter(events.put, change_timeout=timeout, **options)) as adapter:
         adapter.submit(AddLearner(member="new", peer_url=peer_url, client_url=url))
-        event = events.get(timeout=2 * PATIENCE)
+        event = events.get(timeout=2 * REQUEST_TIMEOUT)
     return type(event), getattr(event, "reason", "")
 
 
@@ -96,7 +96,7 @@ def test_a_change_logs_in_again_if_its_token_is_no_longer_valid(member):
     enable_users(member.version, url, "root:secret")
     assert add_learner(url)[0] is CommandFailed
     user = EtcdUser(lambda: ("root", "secret"))
-    GrpcGateway(url, PATIENCE, user).check_read_access()
+    GrpcGateway(url, REQUEST_TIMEOUT, user).check_read_access()
     old_token = user.token
     etcdctl(member.version, url, "auth", "disable", user="root:secret")
     etcdctl(member.version, url, "auth", "enable")
@@ -126,5 +126,5 @@ def test_a_change_needs_no_dns_for_a_known_host_and_ignores_http_proxies(tmp_pat
         monkeypatch.setenv("grpc_proxy", f"http://127.0.0.1:{free_port()}")
         monkeypatch.setenv("no_grpc_proxy", "")
         monkeypatch.setattr(socket, "getaddrinfo", failing_dns)
-        GrpcGateway(url, PATIENCE, tls_identity=identity).status()
+        GrpcGateway(url, REQUEST_TIMEOUT, tls_identity=identity).status()
         assert add_learner(url, tls_identity=identity) == (CommandDone, "")

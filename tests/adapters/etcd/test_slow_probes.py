@@ -22,7 +22,7 @@ from etcdmesos.cluster.state.commands import ListMembers, MoveLeader, ProbeMembe
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
 from etcdmesos.executor import commands as executor_commands
 from tests.support.gray_failures import slow_disk, slow_disk_blocker
-from tests.support.real_etcd import PATIENCE, VERSIONS, enable_users, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, enable_users, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -38,7 +38,7 @@ def run_command(command, **options):
     events = queue.SimpleQueue()
     with closing(EtcdAdapter(events.put, **options)) as adapter:
         adapter.submit(command)
-        return events.get(timeout=2 * PATIENCE)
+        return events.get(timeout=2 * REQUEST_TIMEOUT)
 
 
 @pytest.mark.parametrize("with_user", [False, True])
@@ -48,7 +48,7 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
     user = EtcdUser(lambda: ("root", "secret")) if with_user else None
     if with_user:
         enable_users(member.version, member.client_url, "root:secret")
-    Gateway(member.client_url, PATIENCE, user).check_read_access()
+    Gateway(member.client_url, REQUEST_TIMEOUT, user).check_read_access()
     probe = ProbeMember(member="m", client_url=member.client_url, with_fsyncs=True, timed=True)
 
     def blocked_probe():
@@ -93,12 +93,14 @@ def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(membe
     member.signal(signal.SIGSTOP)
     assert response_delay(member.client_url, 0.1) is None
     threading.Timer(1.0, member.signal, [signal.SIGCONT]).start()
-    assert response_delay(member.client_url, PATIENCE) > response_delay(member.client_url, PATIENCE)
+    assert response_delay(member.client_url, REQUEST_TIMEOUT) > response_delay(
+        member.client_url, REQUEST_TIMEOUT
+    )
 
 
 def test_the_leader_reports_how_much_of_its_log_each_member_has(member):
     probe = ProbeMember(member="m", client_url=member.client_url, with_followers=True)
-    event = run_command(probe, probe_timeout=PATIENCE)
+    event = run_command(probe, probe_timeout=REQUEST_TIMEOUT)
     assert event.followers[member.member_id()].match_index >= event.health.commit_index
 
 
@@ -111,7 +113,7 @@ def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
 
     def event_if_successful(port, command):
         port.submit(command)
-        event = events.get(timeout=2 * PATIENCE)
+        event = events.get(timeout=2 * REQUEST_TIMEOUT)
         return not hasattr(event, "reason") and event
 
     with etcd_cluster(version, 0, tmp_path / "etcd") as cluster, ExitStack() as stack:

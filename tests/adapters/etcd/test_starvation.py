@@ -13,7 +13,7 @@ import pytest
 
 from etcdmesos.etcd.errors import is_scheduler_delay
 from tests.adapters.etcd.peers import peer
-from tests.support.real_etcd import PATIENCE
+from tests.support.real_etcd import REQUEST_TIMEOUT
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -57,7 +57,7 @@ def test_a_timeout_is_blamed_on_the_scheduler_only_if_it_was_suspended(command: 
             connected.clear()
             print(file=scheduler.stdin, flush=True)
             if suspend:
-                assert connected.wait(PATIENCE)
+                assert connected.wait(REQUEST_TIMEOUT)
                 os.kill(scheduler.pid, signal.SIGSTOP)
                 threading.Timer(3 * TIMEOUT, os.kill, (scheduler.pid, signal.SIGCONT)).start()
             reason = scheduler.stdout.readline().strip()

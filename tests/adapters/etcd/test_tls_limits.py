@@ -9,8 +9,8 @@ from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.etcd.errors import is_certificate_error
 from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, P256, make_certificate
-from tests.adapters.sandbox.test_damaged_logs import FAST_ELECTION
-from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster
+from tests.adapters.sandbox.etcd_helpers import FAST_ELECTION
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -47,10 +47,10 @@ def test_an_adoption_and_a_write_probe_name_the_cause(
         url = member.client_url = member.client_url.replace("http:", "https:")
         options = (*options, *FAST_ELECTION, "--cert-file=m.crt", "--key-file=m.key")
         member.start(f"{member.name}={member.peer_url}", options=options)
-        gateway = Gateway(url, PATIENCE, tls_identity=identity)
+        gateway = Gateway(url, REQUEST_TIMEOUT, tls_identity=identity)
         until(gateway.metrics, "etcd answers over HTTPS", ignoring=(GatewayError,))
         with pytest.raises(GatewayError, match=f"^{url}: TLS: .*{cause}"):
-            Finder(PATIENCE, tls_identity=identity).find([url])
+            Finder(REQUEST_TIMEOUT, tls_identity=identity).find([url])
         with pytest.raises(GatewayError, match=f"^TLS: .*{cause}") as raised:
-            prove_progress(GrpcGateway(url, PATIENCE, tls_identity=identity))
+            prove_progress(GrpcGateway(url, REQUEST_TIMEOUT, tls_identity=identity))
         assert is_certificate_error(str(raised.value))

@@ -28,7 +28,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import Fsyncs
 from tests.adapters.etcd.peers import answering, peer, post, relaying
 from tests.support.real_etcd import (
-    PATIENCE,
+    REQUEST_TIMEOUT,
     VERSIONS,
     EtcdCluster,
     enable_users,
@@ -56,7 +56,7 @@ def etcd_user(name: str = "root") -> EtcdUser:
 
 def probe_write(cluster: EtcdCluster, member: int = 0, as_user: EtcdUser | None = None) -> object:
     events: list[object] = []
-    adapter = EtcdAdapter(events.append, progress_timeout=PATIENCE, user=as_user)
+    adapter = EtcdAdapter(events.append, progress_timeout=REQUEST_TIMEOUT, user=as_user)
     adapter.submit(ProbeProgress(member="m", client_url=cluster.members[member].client_url))
     until(lambda: events, "an event")
     adapter.close()
@@ -65,7 +65,7 @@ def probe_write(cluster: EtcdCluster, member: int = 0, as_user: EtcdUser | None 
 
 def test_status_without_credentials_matches_what_root_sees(auth_cluster: EtcdCluster) -> None:
     for member in auth_cluster.members:
-        health = Gateway(member.client_url, PATIENCE).status()
+        health = Gateway(member.client_url, REQUEST_TIMEOUT).status()
         arguments = ("endpoint", "status", "-w", "json")
         [answer] = json.loads(
             etcdctl(auth_cluster.version, member.client_url, *arguments, user=ROOT)
@@ -89,11 +89,11 @@ def test_a_probe_reads_fsync_metrics_without_credentials(auth_cluster: EtcdClust
 
     def fsyncs(*, wanted: bool) -> Fsyncs | None:
         adapter.submit(ProbeMember(member="m", client_url=url, with_fsyncs=wanted))
-        event = events.get(timeout=2 * PATIENCE)
+        event = events.get(timeout=2 * REQUEST_TIMEOUT)
         assert isinstance(event, MemberProbed)
         return event.fsyncs
 
-    with closing(EtcdAdapter(events.put, probe_timeout=PATIENCE)) as adapter:
+    with closing(EtcdAdapter(events.put, probe_timeout=REQUEST_TIMEOUT)) as adapter:
         assert fsyncs(wanted=False) is None
         before = fsyncs(wanted=True)
         assert before is not None
@@ -108,10 +108,12 @@ def test_the_write_probe_and_the_member_list_work_without_credentials(
 ) -> None:
     """The list also reports that access was denied."""
     assert probe_write(auth_cluster) == ProgressMade(member="m")
-    listing = Gateway(auth_cluster.members[0].client_url, PATIENCE).list_members()
+    listing = Gateway(auth_cluster.members[0].client_url, REQUEST_TIMEOUT).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
     assert listing.refusal == "etcdserver: user name is empty"
-    by_peer = members_at_peer_url(auth_cluster.members[0].peer_url, Deadline.from_now(PATIENCE))
+    by_peer = members_at_peer_url(
+        auth_cluster.members[0].peer_url, Deadline.from_now(REQUEST_TIMEOUT)
+    )
     assert by_peer.cluster_id == listing.cluster_id
     assert {entry.id for entry in by_peer.members} == {entry.id for entry in listing.members}
 
@@ -119,7 +121,7 @@ def test_the_write_probe_and_the_member_list_work_without_credentials(
 def test_a_membership_change_without_credentials_is_denied(
     auth_cluster: EtcdCluster,
 ) -> None:
-    gateway = Gateway(auth_cluster.members[0].client_url, PATIENCE)
+    gateway = Gateway(auth_cluster.members[0].client_url, REQUEST_TIMEOUT)
     with pytest.raises(GatewayError) as caught:
         gateway.remove_member(auth_cluster.members[1].member_id())
     assert (caught.value.outcome, caught.value.lacks_access) == (Outcome.REFUSED, True)
@@ -147,7 +149,7 @@ def test_a_full_etcd_reports_nospace_and_passes_the_write_probe_without_credenti
         while "space exceeded" not in str(post(member.client_url, "/v3/kv/put", put)):
             pass
         enable_users(version, member.client_url, ROOT)
-        health = Gateway(member.client_url, PATIENCE).status()
+        health = Gateway(member.client_url, REQUEST_TIMEOUT).status()
         assert [alarm.kind for alarm in health.alarms] == ["NOSPACE"]
         assert probe_write(full) == ProgressMade(member="m")
 
@@ -157,13 +159,13 @@ def test_status_raises_an_access_error_if_etcd_denies_every_request() -> None:
     answer = b"HTTP/1.1 400 Bad Request\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
     with peer(answering(answer)) as url:
         with pytest.raises(GatewayError, match="user name is empty") as caught:
-            Gateway(url, PATIENCE).status()
+            Gateway(url, REQUEST_TIMEOUT).status()
     assert (caught.value.outcome, caught.value.lacks_access) == (Outcome.REFUSED, True)
 
 
 def test_a_user_with_the_role_root_may_do_everything(auth_cluster: EtcdCluster) -> None:
     root = etcd_user()
-    gateway = Gateway(auth_cluster.members[0].client_url, PATIENCE, root)
+    gateway = Gateway(auth_cluster.members[0].client_url, REQUEST_TIMEOUT, root)
     assert gateway.list_members().refusal == ""
     with pytest.raises(GatewayError, match="member not found"):
         gateway.remove_member("0" * 15 + "1")
@@ -177,7 +179,7 @@ def test_a_user_with_the_role_root_may_do_everything(auth_cluster: EtcdCluster) 
 def test_a_snapshot_requires_a_token(auth_cluster: EtcdCluster) -> None:
     """Executors get a token, because they have no password."""
     root, url = etcd_user(), auth_cluster.members[0].client_url
-    Gateway(url, PATIENCE, root).list_members()
+    Gateway(url, REQUEST_TIMEOUT, root).list_members()
     with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=root.token) as snapshot:
         assert sum(map(len, snapshot)) == snapshot.size
     with pytest.raises(SnapshotFailed, match="user name is empty"):
@@ -194,16 +196,16 @@ def test_probing_a_restarted_member_yields_a_new_auth_token_that_it_accepts(
     executor needs that token for backups.
     """
     root, (first, _, restarted) = etcd_user(), auth_cluster.members
-    Gateway(first.client_url, PATIENCE, root).list_members()
+    Gateway(first.client_url, REQUEST_TIMEOUT, root).list_members()
     # A clean shutdown saves the applied index, so the login is not replayed.
     restarted.signal(signal.SIGTERM)
     assert restarted.process is not None
-    restarted.process.wait(PATIENCE)
+    restarted.process.wait(REQUEST_TIMEOUT)
     restarted.start("")
     until(restarted.leader, "the member serves")
 
     def snapshot_succeeds() -> bool:
-        Gateway(restarted.client_url, PATIENCE, root).status()
+        Gateway(restarted.client_url, REQUEST_TIMEOUT, root).status()
         event = probe_write(auth_cluster, as_user=root)
         assert isinstance(event, ProgressMade)
         token, url = event.user_token, restarted.client_url
@@ -218,11 +220,11 @@ def test_probing_a_restarted_member_yields_a_new_auth_token_that_it_accepts(
 def test_an_auth_token_is_still_accepted_after_quorum_is_lost(auth_cluster: EtcdCluster) -> None:
     """A survivor still accepts the last token, although no new token can be issued."""
     root, survivor = etcd_user(), auth_cluster.members[0]
-    Gateway(survivor.client_url, PATIENCE, root).list_members()
+    Gateway(survivor.client_url, REQUEST_TIMEOUT, root).list_members()
     for member in auth_cluster.members[1:]:
         member.kill()
     until(lambda: not survivor.status().leader, "the survivor knows no leader")
-    health = Gateway(survivor.client_url, PATIENCE, root).status()
+    health = Gateway(survivor.client_url, REQUEST_TIMEOUT, root).status()
     # Only Status reports this error, so the token was accepted.
     assert health.errors == ("etcdserver: no leader",)
     url = survivor.client_url
@@ -235,7 +237,7 @@ def test_calls_keep_working_when_authentication_is_switched_off_and_on(
 ) -> None:
     """etcd 3.4 rejects an old token even after authentication is disabled."""
     root, url = etcd_user(), auth_cluster.members[0].client_url
-    gateway = Gateway(url, PATIENCE, root)
+    gateway = Gateway(url, REQUEST_TIMEOUT, root)
     for switch in ("disable", "enable", "disable"):
         assert gateway.list_members().refusal == ""
         assert isinstance(probe_write(auth_cluster, as_user=root), ProgressMade)
@@ -248,10 +250,10 @@ def test_a_changed_password_is_read_again(auth_cluster: EtcdCluster) -> None:
     """Until the file has the new password, logins fail, but that does not look like quorum loss."""
     url, passwords = auth_cluster.members[0].client_url, ["secret"]
     root = EtcdUser(lambda: ("root", passwords[0]))
-    gateway = Gateway(url, PATIENCE, root)
+    gateway = Gateway(url, REQUEST_TIMEOUT, root)
     assert gateway.list_members().refusal == ""
     change = {"name": "root", "password": "changed"}
-    Gateway(url, PATIENCE, root).call("/v3/auth/user/changepw", change)
+    Gateway(url, REQUEST_TIMEOUT, root).call("/v3/auth/user/changepw", change)
     assert "authentication failed" in gateway.list_members().refusal
     assert isinstance(probe_write(auth_cluster, as_user=root), ProgressMade)
     passwords[0] = "changed"
@@ -267,7 +269,7 @@ def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> No
         body = b'{"message":"etcdserver: user name is empty","code":3}'
         if b"/auth/authenticate" in request:
             logins.append(request)
-            ready.wait(PATIENCE)
+            ready.wait(REQUEST_TIMEOUT)
             body = b'{"header":{"cluster_id":"1"},"token":"a-token"}'
         elif b"a-token" in request:
             body = b"{}"
@@ -287,7 +289,7 @@ def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> No
             until(waits_for_login, "the call fails while the login is in progress")
         ready.set()
         until(lambda: gateway.user.token, "the login has finished")
-        Gateway(url, PATIENCE, gateway.user).promote("1" * 16)
+        Gateway(url, REQUEST_TIMEOUT, gateway.user).promote("1" * 16)
         assert len(logins) == 1
 
 
@@ -302,9 +304,9 @@ def test_a_probe_logs_in_if_the_endpoints_that_need_no_login_fail(tmp_path: Path
         member_url = cluster.members[0].client_url
         enable_users(cluster.version, member_url, ROOT)
         with peer(relaying(member_url, drop_debug_vars)) as url:
-            assert Gateway(url, PATIENCE, etcd_user()).probe().is_serving_voter
+            assert Gateway(url, REQUEST_TIMEOUT, etcd_user()).probe().is_serving_voter
             with pytest.raises(GatewayError, match="authentication failed"):
-                Gateway(url, PATIENCE, EtcdUser(lambda: ("root", "wrong"))).probe()
+                Gateway(url, REQUEST_TIMEOUT, EtcdUser(lambda: ("root", "wrong"))).probe()
 
 
 def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
@@ -318,7 +320,7 @@ def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
 
     def succeeds() -> bool:
         adapter.submit(ProbeProgress(member="m", client_url=url))
-        return events.get(timeout=PATIENCE) == ProgressMade(member="m")
+        return events.get(timeout=REQUEST_TIMEOUT) == ProgressMade(member="m")
 
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
         member_url = cluster.members[0].client_url
@@ -336,7 +338,7 @@ def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
 def test_a_user_without_permissions_can_list_the_members(auth_cluster: EtcdCluster) -> None:
     url = auth_cluster.members[0].client_url
     etcdctl(auth_cluster.version, url, "user", "add", "app:secret", user=ROOT)
-    listing = Gateway(url, PATIENCE, etcd_user("app")).list_members()
+    listing = Gateway(url, REQUEST_TIMEOUT, etcd_user("app")).list_members()
     assert len(listing.members) == 3
     assert "permission denied" in listing.refusal
 
@@ -349,7 +351,7 @@ def test_an_authentication_error_says_why_the_credentials_file_could_not_be_read
         raise BadUsage("-etcd-credentials-file=x: is empty")
 
     listing = Gateway(
-        auth_cluster.members[0].client_url, PATIENCE, EtcdUser(credentials)
+        auth_cluster.members[0].client_url, REQUEST_TIMEOUT, EtcdUser(credentials)
     ).list_members()
     assert listing.refusal == ("etcdserver: user name is empty; -etcd-credentials-file=x: is empty")
 
@@ -366,10 +368,12 @@ def test_the_last_known_credentials_are_used_if_the_file_is_unreadable(
         raise BadUsage("-etcd-credentials-file=x: is empty")
 
     url = auth_cluster.members[0].client_url
-    root = Gateway(url, PATIENCE, EtcdUser(credentials, known=("root", "secret")))
+    root = Gateway(url, REQUEST_TIMEOUT, EtcdUser(credentials, known=("root", "secret")))
     assert len(root.list_members().members) == 3
     assert root.user.token
-    listing = Gateway(url, PATIENCE, EtcdUser(credentials, known=("root", "old"))).list_members()
+    listing = Gateway(
+        url, REQUEST_TIMEOUT, EtcdUser(credentials, known=("root", "old"))
+    ).list_members()
     assert listing.refusal.startswith("etcdserver: authentication failed")
     assert listing.refusal.endswith("; -etcd-credentials-file=x: is empty")
 
@@ -388,9 +392,9 @@ def test_an_auth_token_from_before_a_reseed_does_not_block_calls(
         for n in range(40):
             etcdctl(version, url, "put", f"key-{n}", "value")
         enable_users(version, url, ROOT)
-        Gateway(url, PATIENCE, root).list_members()
+        Gateway(url, REQUEST_TIMEOUT, root).list_members()
     with etcd_cluster(version, 1, tmp_path / "after") as after:
         url = after.members[0].client_url
         enable_users(version, url, ROOT)
         assert Gateway(url, 8.0, root).status().is_serving_voter  # waits part of the timeout
-        assert Gateway(url, PATIENCE, root).list_members().refusal == ""
+        assert Gateway(url, REQUEST_TIMEOUT, root).list_members().refusal == ""

@@ -23,7 +23,7 @@ from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.cli import ctl
 from etcdmesos.errors import EtcdMesosError
 from tests.adapters.etcd.watched_etcd import FAST_LOGIN, WatchedEtcd, run_tls_etcd
-from tests.support.real_etcd import PATIENCE, VERSIONS, EtcdProcess, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, EtcdProcess, etcd_cluster
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
@@ -34,8 +34,8 @@ rpc: Any = etcdrpc
 @pytest.fixture(autouse=True)
 def _long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lengthen the watch's timeouts for a loaded machine."""
-    monkeypatch.setattr(watch, "LOOK_SECONDS", PATIENCE)
-    monkeypatch.setattr(watch, "_START_SECONDS", PATIENCE)
+    monkeypatch.setattr(watch, "LOOK_SECONDS", REQUEST_TIMEOUT)
+    monkeypatch.setattr(watch, "_START_SECONDS", REQUEST_TIMEOUT)
 
 
 @pytest.fixture(scope="module")
@@ -151,7 +151,7 @@ def test_watch_detects_when_authentication_is_switched_on_or_off(
         assert watcher.poll()[1] == Users(4, enabled=False)
         etcd.enable_users()
         assert watcher.poll()[1] == Users(4, enabled=True)
-        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
+        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), REQUEST_TIMEOUT, etcd.client.metadata)
         assert watcher.poll()[1] == Users(5, enabled=False)
 
 
@@ -170,7 +170,7 @@ def test_watch_works_without_a_metrics_endpoint(
         cluster.members.append(member)
         url = member.client_url = member.client_url.replace("http", scheme)
         member.start(f"m={member.peer_url}", options=options)
-        with member_client(url, PATIENCE, tls_identity) as client:
+        with member_client(url, REQUEST_TIMEOUT, tls_identity) as client:
             header = until(lambda: client.put("a", "b"), "a write", ignoring=(Exception,)).header
         with closing(
             Watch(url, f"{header.cluster_id:x}", 1, lambda _: None, tls_identity=tls_identity)
@@ -182,7 +182,7 @@ def test_watch_detects_auth_changes_without_adding_raft_entries(etcd: WatchedEtc
     watcher = etcd.watch(1)
 
     def disable() -> None:
-        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), PATIENCE, etcd.client.metadata)
+        etcd.auth.AuthDisable(rpc.AuthDisableRequest(), REQUEST_TIMEOUT, etcd.client.metadata)
         etcd.token, etcd.client.metadata = "", None
 
     seen = [watcher.poll()[1]]
@@ -293,7 +293,7 @@ def test_watch_needs_no_quorum(version: str, tmp_path: Path) -> None:
         etcd.add_root()
         etcd.enable_users()
         user = EtcdUser(lambda: ("root", "secret"))
-        Gateway(etcd.url, PATIENCE, user).check_read_access()
+        Gateway(etcd.url, REQUEST_TIMEOUT, user).check_read_access()
         last = etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id)
         leader.kill()
         watcher = Watch(etcd.url, etcd.cluster_id, 1, etcd.delivered.extend, user=user)

@@ -16,7 +16,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.adapters.etcd.watch import Watch
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.changes import Revision, Users
-from tests.support.real_etcd import PATIENCE, EtcdProcess, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdProcess, etcd_cluster
 from tests.support.waiting import LIMIT, until
 
 rpc: Any = etcdrpc
@@ -35,25 +35,27 @@ class WatchedEtcd:
             tls_identity,
             stack,
         )
-        self.gateway = Gateway(self.url, PATIENCE, None, tls_identity)
+        self.gateway = Gateway(self.url, REQUEST_TIMEOUT, None, tls_identity)
         until(lambda: self.gateway.status().leader, "a leader", ignoring=(GatewayError,))
         self.cluster_id = self.gateway.status().cluster_id
-        self.client = stack.enter_context(member_client(self.url, PATIENCE, tls_identity))
+        self.client = stack.enter_context(member_client(self.url, REQUEST_TIMEOUT, tls_identity))
         self.auth = rpc.AuthStub(self.client.channel)
         self.token = ""
         self.delivered: list[Revision] = []
 
     def add_user(self, name: str) -> None:
         request = rpc.AuthUserAddRequest(name=name, password="secret")
-        self.auth.UserAdd(request, PATIENCE, self.client.metadata)
+        self.auth.UserAdd(request, REQUEST_TIMEOUT, self.client.metadata)
 
     def add_root(self) -> None:
         self.add_user("root")
-        self.auth.RoleAdd(rpc.AuthRoleAddRequest(name="root"), PATIENCE)
-        self.auth.UserGrantRole(rpc.AuthUserGrantRoleRequest(user="root", role="root"), PATIENCE)
+        self.auth.RoleAdd(rpc.AuthRoleAddRequest(name="root"), REQUEST_TIMEOUT)
+        self.auth.UserGrantRole(
+            rpc.AuthUserGrantRoleRequest(user="root", role="root"), REQUEST_TIMEOUT
+        )
 
     def enable_users(self) -> None:
-        self.auth.AuthEnable(rpc.AuthEnableRequest(), PATIENCE)
+        self.auth.AuthEnable(rpc.AuthEnableRequest(), REQUEST_TIMEOUT)
         self.token, _ = self.gateway.authenticate("root", "secret")
         self.client.metadata = (("token", self.token),)
 

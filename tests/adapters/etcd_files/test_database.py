@@ -10,7 +10,7 @@ from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.etcd_files.database import Database, NotReadable
 from etcdmesos.backups.keys import Difference, Entry
-from tests.support.real_etcd import PATIENCE, VERSIONS, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, etcd_cluster, etcdctl
 
 
 def create_keys(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
@@ -28,7 +28,7 @@ def create_keys(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
 def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
     rng = random.Random(version)
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
-        gateway = Gateway(cluster.members[0].client_url, PATIENCE)
+        gateway = Gateway(cluster.members[0].client_url, REQUEST_TIMEOUT)
         keys = KeyClient([gateway])
         texts = {
             f"/{n % 7}/{n:05}".encode(): rng.randbytes(rng.choice((0, 10, 5000)))

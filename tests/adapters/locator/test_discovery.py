@@ -52,7 +52,7 @@ class MasterElection:
     """The election znodes of Mesos masters in a real ZooKeeper."""
 
     def __init__(self) -> None:
-        servers = real_zookeeper.shared(1)
+        servers = real_zookeeper.shared_servers(1)
         self.path = f"/mesos-{uuid.uuid4().hex}"
         self.url = servers.url(self.path)
         self._session = ZooKeeperSession(ZooKeeperUrl.parse(self.url))
@@ -151,7 +151,7 @@ def test_discovery_through_zookeeper_follows_a_master_failover(
 def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
     servers: list[Server], masters: MasterElection, etcd: EtcdCluster, tmp_path: Path
 ) -> None:
-    plain = real_zookeeper.shared(1).servers[0].address
+    plain = real_zookeeper.shared_servers(1).servers[0].address
     (tmp_path / "zk").mkdir()
     with (
         tls_front(master(servers, etcd).address, tmp_path) as mesos,

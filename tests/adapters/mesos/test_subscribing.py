@@ -130,7 +130,7 @@ def test_calls_to_the_master_succeed_during_a_dns_outage(
         scheduler = new_scheduler(f"master:{port}")
         scheduler.submit(SUBSCRIBE_NEW)
         posted.next(Subscribed)
-        servers.fall_silent()
+        servers.hang_lookups()
         scheduler.submit(Revive())
         assert posted.next(CommandDone).command == Revive()
 

@@ -25,7 +25,13 @@ from tests.adapters.restore.restore_harness import (
     restore_tools,
     scheduler,
 )
-from tests.support.real_etcd import PATIENT, VERSIONS, EtcdProcess, binary, etcd_cluster
+from tests.support.real_etcd import (
+    ETCDCTL_TIMEOUT_FLAGS,
+    VERSIONS,
+    EtcdProcess,
+    binary,
+    etcd_cluster,
+)
 from tests.support.waiting import LIMIT
 
 pytestmark = pytest.mark.real
@@ -55,7 +61,7 @@ def restore_port(version: str) -> Iterator[PortDriver]:
 
 def save_snapshot(member: EtcdProcess, file: Path) -> None:
     tool = binary(member.version, "etcdctl")
-    command = [str(tool), f"--endpoints={member.client_url}", *PATIENT]
+    command = [str(tool), f"--endpoints={member.client_url}", *ETCDCTL_TIMEOUT_FLAGS]
     command += ["snapshot", "save", str(file)]
     subprocess.run(command, capture_output=True, timeout=LIMIT, check=True)
 

@@ -17,7 +17,7 @@ from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, KeyRestoreOptions, Kind
 from etcdmesos.etcd import paging
-from tests.support.real_etcd import PATIENCE, enable_users, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, enable_users, etcd_cluster, etcdctl
 
 pytestmark = pytest.mark.real
 
@@ -37,7 +37,7 @@ def keys(cluster):
     """Delete all keys, and return a client."""
     url = cluster.members[0].client_url
     etcdctl(VERSION, url, "del", "", "--prefix")
-    return KeyClient([Gateway(url, PATIENCE)])
+    return KeyClient([Gateway(url, REQUEST_TIMEOUT)])
 
 
 def entries(texts, lease=0):
@@ -179,7 +179,7 @@ def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
     """A value that etcd already has is read on its own, even if it exceeds the page size."""
     mib = 1024 * 1024
     with etcd_cluster(VERSION, 1, tmp_path / "etcd", f"--max-request-bytes={10 * mib}") as cluster:
-        keys = KeyClient([Gateway(cluster.members[0].client_url, PATIENCE)])
+        keys = KeyClient([Gateway(cluster.members[0].client_url, REQUEST_TIMEOUT)])
         backup = {"/1": "old", "/2": "x" * 12 * mib, "/3": "y" * 7 * mib, "/4": "old"}
         create_keys(keys, {"/3": backup["/3"]})
         create_keys(keys, {"/1": "z" * 7 * mib, "/4": "new"})
@@ -205,8 +205,8 @@ def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
         enable_users(VERSION, url, "root:secret")
         backup, options = entries({"/orders/1": "1"}), KeyRestoreOptions(prefix=b"/orders/")
         with pytest.raises(GatewayError, match="user name is empty"):
-            put_back(backup, KeyClient([Gateway(url, PATIENCE)]), options, ignore_progress)
-        keys = KeyClient([Gateway(url, PATIENCE, EtcdUser(lambda: ("shop", "secret")))])
+            put_back(backup, KeyClient([Gateway(url, REQUEST_TIMEOUT)]), options, ignore_progress)
+        keys = KeyClient([Gateway(url, REQUEST_TIMEOUT, EtcdUser(lambda: ("shop", "secret")))])
         assert put_back(backup, keys, options, ignore_progress).written_counts.total() == 1
         backup, options = (
             entries({"/app": "1", "/app-2": "2"}),
@@ -222,7 +222,7 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
     for key in backup:
         create_keys(keys, {key: large})
     with recording_relay(cluster.members[0].client_url) as (url, sizes):
-        watched = KeyClient([Gateway(url, PATIENCE)])
+        watched = KeyClient([Gateway(url, REQUEST_TIMEOUT)])
         assert values_below(watched) == dict.fromkeys(backup, large)
         stale = [Difference(in_backup=entry, in_cluster=None) for entry in entries(backup)]
         assert watched.put_back(stale) == stale
@@ -240,7 +240,10 @@ def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
         recording_relay(member) as (other, sizes),
     ):
         assert (
-            values_below(KeyClient([Gateway(dying, PATIENCE), Gateway(other, PATIENCE)])) == texts
+            values_below(
+                KeyClient([Gateway(dying, REQUEST_TIMEOUT), Gateway(other, REQUEST_TIMEOUT)])
+            )
+            == texts
         )
     assert sizes[0] < 20_000
 
@@ -265,7 +268,9 @@ def recording_relay(url, max_responses=math.inf):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             if len(sizes) >= max_responses:
                 return
-            with closing(HTTPConnection(url.removeprefix("http://"), timeout=PATIENCE)) as etcd:
+            with closing(
+                HTTPConnection(url.removeprefix("http://"), timeout=REQUEST_TIMEOUT)
+            ) as etcd:
                 etcd.request("POST", self.path, body)
                 response = etcd.getresponse()
                 content = response.read()

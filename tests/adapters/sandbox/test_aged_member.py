@@ -20,7 +20,7 @@ from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import Room, SaveSnapshot, WriteExtended
 from etcdmesos.protocol.orders import Tool
 from etcdmesos.statemachine.step import Event
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.restore.changes_harness import (
     CLUSTER_ID,
     log_segment,
@@ -31,7 +31,7 @@ from tests.adapters.sandbox.disk_agent import ENFORCED_QUOTA_FLAGS
 from tests.adapters.sandbox.disk_agent import agent as agent
 from tests.adapters.sandbox.reseed_commands import DATA_DIRECTORY, RUN_COPY, restore_seed_command
 from tests.executor.reseeds import extend
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, wait_until_idle
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcd_cluster, wait_until_idle
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
@@ -44,9 +44,9 @@ def fill_database_and_log(member, database_bytes):
         call = rpc.KVStub(channel).Txn
         put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"x" * 100_000))
         while member.status().db_size < database_bytes:
-            call(rpc.TxnRequest(success=[put]), PATIENCE)
+            call(rpc.TxnRequest(success=[put]), REQUEST_TIMEOUT)
         while len(wal.log_files(member.folder / "data")) < DEFAULT_KEPT_LOG_FILES:
-            call(rpc.TxnRequest(failure=[put]), PATIENCE)
+            call(rpc.TxnRequest(failure=[put]), REQUEST_TIMEOUT)
 
 
 def test_every_step_of_reseeding_from_a_long_running_member_fits_the_disk_limit(agent, tmp_path):

@@ -12,7 +12,7 @@ from etcdmesos.adapters.sandbox.reseed import ContainerDisk
 from etcdmesos.etcd.disk_budget import MARGIN_BYTES
 from etcdmesos.executor.commands import Room
 from etcdmesos.executor.events import KeptRemoved
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.disk_agent import ENFORCED_QUOTA_FLAGS
 from tests.adapters.sandbox.disk_agent import agent as agent
 

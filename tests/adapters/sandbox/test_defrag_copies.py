@@ -9,9 +9,9 @@ from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.sandbox.defrag_copies import delete_failed_copies
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess
 from etcdmesos.adapters.sandbox.files import free_bytes
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import is_serving, start_command_on_free_ports
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary
 from tests.support.small_disk import fill, small_disk
 from tests.support.waiting import until
 
@@ -20,7 +20,7 @@ from tests.support.waiting import until
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_defragmentation_that_fills_the_disk_leaves_it_as_it_was(version, tmp_path):
     start = start_command_on_free_ports()
-    gateway = Gateway(start.arguments[-1].partition("=")[2], PATIENCE)
+    gateway = Gateway(start.arguments[-1].partition("=")[2], REQUEST_TIMEOUT)
     with (
         small_disk(tmp_path / "disk", mebibytes=160) as disk,
         closing(EtcdProcess(Posted(), sandbox=disk, binary=str(binary(version)))) as process,

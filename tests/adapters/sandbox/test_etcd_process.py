@@ -37,12 +37,12 @@ from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE
 from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.statemachine.step import Event
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import is_serving, start_command_on_free_ports
-from tests.executor.test_daemon import process_exited
+from tests.executor.executor_process import process_exited
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcd_cluster
 from tests.support.small_disk import fill, small_disk
 from tests.support.waiting import until
 
@@ -132,7 +132,7 @@ def test_a_member_behind_a_nat_listens_on_its_agents_local_address(
     process.submit(StartEtcd(run=1, arguments=member_arguments(spec, PREPARE.data_directory)))
     posted.next(ev.EtcdStarted)
     assert spec.client_url == f"http://127.0.0.5:{spec.client_port}"
-    gateway = Gateway(spec.client_url, PATIENCE)
+    gateway = Gateway(spec.client_url, REQUEST_TIMEOUT)
     until(lambda: is_serving(gateway), "etcd serves")
     assert gateway.list_members().members[0].client_urls == (spec.advertised_url,)
 
@@ -315,7 +315,7 @@ def test_only_the_removed_member_logs_its_removal(
         assert health.is_serving_voter
         member_id = learner.member_id()
         assert learner.process is not None
-        Gateway(voter.client_url, PATIENCE).remove_member(member_id)
+        Gateway(voter.client_url, REQUEST_TIMEOUT).remove_member(member_id)
         learner.process.wait(60)
         assert MEMBER_REMOVED_MESSAGE in learner.log()
         assert MEMBER_REMOVED_MESSAGE not in voter.log()

@@ -17,11 +17,11 @@ from etcdmesos.etcd import buckets
 from etcdmesos.executor.commands import ReadLog
 from etcdmesos.executor.events import LogRead, SnapshotSaved
 from tests.adapters.etcd.peers import post
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import file_hashes, put_key
 from tests.adapters.sandbox.reseed_commands import RUN_COPY
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcd_cluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("version", VERSIONS)]
@@ -72,7 +72,7 @@ def append_uncommitted(leader, request):
 
     def send():
         with suppress(GatewayError):  # when the leader is killed
-            request(Gateway(leader.client_url, PATIENCE))
+            request(Gateway(leader.client_url, REQUEST_TIMEOUT))
 
     threading.Thread(target=send).start()
     until(lambda: wal.read_log_end(data).last_index > before, "the entry is in the log")
@@ -126,7 +126,7 @@ def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tm
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         for key in ("first", "zeroed", "third"):
-            put_request(key)(Gateway(member.client_url, PATIENCE))
+            put_request(key)(Gateway(member.client_url, REQUEST_TIMEOUT))
         older_copy = member.status().commit_index
         put_key(member.client_url, "last")
         member.process.terminate()

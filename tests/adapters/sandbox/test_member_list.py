@@ -13,14 +13,14 @@ from etcdmesos.adapters.sandbox import wal
 from etcdmesos.adapters.sandbox.member_list import read_members
 from etcdmesos.adapters.sandbox.raft_index import raise_index
 from tests.adapters.sandbox.wal_files import entry_record, state_record, write_log
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcd_cluster, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcd_cluster, etcdctl
 from tests.support.waiting import until
 
 OPTIONS = ("--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false")
 
 
 def assert_stored_list_matches_etcd(member):
-    gateway = Gateway(member.client_url, PATIENCE)
+    gateway = Gateway(member.client_url, REQUEST_TIMEOUT)
     listed = until(gateway.list_members, "etcd lists its members", ignoring=(GatewayError,))
     assert read_members(member.folder / "data") == listed.members
 
@@ -35,7 +35,7 @@ def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
         version, 1, tmp_path, *OPTIONS, f"--snapshot-count={snapshot_count}"
     ) as cluster:
         [first] = cluster.members
-        gateway = Gateway(first.client_url, PATIENCE)
+        gateway = Gateway(first.client_url, REQUEST_TIMEOUT)
         urls = [cluster.new_member().peer_url for _ in range(3)]
         with pytest.raises(GatewayError, match="already exists"):
             gateway.add_learner([first.peer_url])

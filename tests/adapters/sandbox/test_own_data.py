@@ -29,12 +29,12 @@ from etcdmesos.executor.commands import OwnData, Prepare, SignalEtcd, StartEtcd
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.sandbox import MOVED_FILE
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import is_serving
 from tests.adapters.sandbox.wal_files import state_record, write_log
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
-from tests.support.real_etcd import PATIENCE, VERSIONS, binary, etcdctl
+from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, etcdctl
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real
@@ -65,7 +65,7 @@ class MemberTask:
         self.posted.next(ev.EtcdPrepared)
         self.process.submit(StartEtcd(run=1, arguments=member_arguments(self.spec, DATA)))
         self.posted.next(ev.EtcdStarted)
-        gateway = Gateway(self.spec.client_url, PATIENCE)
+        gateway = Gateway(self.spec.client_url, REQUEST_TIMEOUT)
         until(lambda: is_serving(gateway), "etcd serves")
         return gateway.status().member_id
 

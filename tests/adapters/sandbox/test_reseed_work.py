@@ -38,7 +38,7 @@ from etcdmesos.executor.commands import (
 from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.protocol.orders import Tool
 from tests.adapters.etcd.peers import post
-from tests.adapters.mesos.test_agent import Posted
+from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import file_hashes, put_key
 from tests.adapters.sandbox.reseed_commands import (
     ASIDE_DIRECTORY,
@@ -50,7 +50,7 @@ from tests.adapters.sandbox.wal_files import state_record, write_log
 from tests.support.power_cut import durable_writes
 from tests.support.quiet_server import QuietServer
 from tests.support.real_etcd import (
-    PATIENCE,
+    REQUEST_TIMEOUT,
     VERSIONS,
     EtcdProcess,
     binary,
@@ -139,7 +139,7 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     survivor: EtcdProcess, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
     """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
-    status = Gateway(survivor.client_url, PATIENCE).status()
+    status = Gateway(survivor.client_url, REQUEST_TIMEOUT).status()
     url, path = survivor.client_url, "reseed/2/snapshot.db"
     with durable_writes(tmp_path, scratch=["m[0-2]"]):
         reseed.submit(
@@ -162,7 +162,7 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     assert file_hashes(tmp_path / ASIDE_DIRECTORY) == before
     survivor.start(f"m0={survivor.peer_url}")
     until(survivor.leader, "the seed serves")
-    seed = Gateway(survivor.client_url, PATIENCE)
+    seed = Gateway(survivor.client_url, REQUEST_TIMEOUT)
     assert seed.status().cluster_id != status.cluster_id
     assert [member.name for member in seed.list_members().members] == ["m0"]
     assert count_keys(survivor.client_url) == 40
@@ -291,7 +291,10 @@ def test_reseeding_from_a_stopped_member_needs_no_password_and_keeps_authenticat
         posted.next(ev.SeedRestored)
         member.start(f"m0={member.peer_url}")
         until(member.leader, "the seed serves")
-        assert "user name is empty" in Gateway(member.client_url, PATIENCE).list_members().refusal
+        assert (
+            "user name is empty"
+            in Gateway(member.client_url, REQUEST_TIMEOUT).list_members().refusal
+        )
         arguments = ("get", "key", "--print-value-only")
         assert etcdctl(version, member.client_url, *arguments, user="root:secret") == "x\n"
 
@@ -304,7 +307,7 @@ def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         url = member.client_url
-        gateway = Gateway(url, PATIENCE)
+        gateway = Gateway(url, REQUEST_TIMEOUT)
         for n in range(20):
             put_key(url, f"key-{n}")
         enable_users(version, url, "root:secret")
@@ -331,7 +334,7 @@ def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
             headers = {"Authorization": token}
             body = b'{"key": "eA=="}'
             response = send_request(
-                url, "/v3/kv/put", Deadline.from_now(PATIENCE), body=body, headers=headers
+                url, "/v3/kv/put", Deadline.from_now(REQUEST_TIMEOUT), body=body, headers=headers
             )
             assert b"invalid auth token" in response.body
         assert etcdctl(version, url, "get", "last", user="root:secret") == "last\n4\n"

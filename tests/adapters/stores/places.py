@@ -68,7 +68,7 @@ class Sessions:
     def cycle_for(self, size: int) -> Iterator[ZooKeeperSession]:
         """Return an endless cycle of three sessions on the ensemble of `size` servers."""
         if size not in self._by_size:
-            url = ZooKeeperUrl.parse(real_zookeeper.shared(size).url("/any"))
+            url = ZooKeeperUrl.parse(real_zookeeper.shared_servers(size).url("/any"))
             self._by_size[size] = [ZooKeeperSession(url) for _ in range(3)]
             for session in self._by_size[size]:
                 session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)

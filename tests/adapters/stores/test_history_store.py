@@ -22,7 +22,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[HistorySto
         (tmp_path / "etcd-test").mkdir()
         yield FileHistory(tmp_path, "etcd-test")
         return
-    session = ZooKeeperSession(ZooKeeperUrl.parse(real_zookeeper.shared(1).url("/any")))
+    session = ZooKeeperSession(ZooKeeperUrl.parse(real_zookeeper.shared_servers(1).url("/any")))
     session.send_request(lambda client: client.exists_async("/"), wait_seconds=60.0)
     yield ZooKeeperHistory(session, f"/history/{uuid.uuid4().hex}", "etcd-test")
     session.close()

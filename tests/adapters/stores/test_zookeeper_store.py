@@ -52,7 +52,7 @@ class StoreClient:
 
 @pytest.fixture
 def servers() -> real_zookeeper.ZooKeeperServers:
-    return real_zookeeper.shared(1)
+    return real_zookeeper.shared_servers(1)
 
 
 @pytest.fixture
@@ -233,10 +233,13 @@ def test_the_store_works_in_a_new_session_after_the_old_one_expires(writer: Stor
     writer.line.cut()
     states: list[str] = []
     writer.session.listen(states.append)
-    server = real_zookeeper.shared(1).servers[0]
+    server = real_zookeeper.shared_servers(1).servers[0]
     assert before is not None
     session_hex = f"{before & 2**64 - 1:x}"
-    until(lambda: (dump := server.say("dump")) and session_hex not in dump, "the session expires")
+    until(
+        lambda: (dump := server.four_letter_command("dump")) and session_hex not in dump,
+        "the session expires",
+    )
     writer.line.mend()
     until(lambda: writer.session.connected and writer.session.session_id != before)
     assert writer.store.load() == RECORD

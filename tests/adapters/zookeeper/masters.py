@@ -31,7 +31,7 @@ class DetectedMasters:
     """The masters' session, and a detector on a connection that the test can cut."""
 
     def __init__(self) -> None:
-        servers = real_zookeeper.shared(1)
+        servers = real_zookeeper.shared_servers(1)
         self.path = f"/mesos-{uuid.uuid4().hex}"
         self.session = ZooKeeperSession(ZooKeeperUrl.parse(servers.url(self.path)))
         self.line = real_zookeeper.Line(servers.addresses)

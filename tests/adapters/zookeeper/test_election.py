@@ -119,7 +119,7 @@ class ElectionGroup:
 
 @pytest.fixture
 def group() -> Iterator[ElectionGroup]:
-    group = ElectionGroup(real_zookeeper.shared(1))
+    group = ElectionGroup(real_zookeeper.shared_servers(1))
     yield group
     group.close()
 

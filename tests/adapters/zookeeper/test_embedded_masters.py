@@ -39,7 +39,7 @@ def post(address: str, path: str, body: object) -> http.client.HTTPResponse:
 
 def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
     """After each failover the framework resubscribes with the same ID and gets offers."""
-    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/mesos-{uuid.uuid4().hex}"))
+    url = ZooKeeperUrl.parse(real_zookeeper.shared_servers(1).url(f"/mesos-{uuid.uuid4().hex}"))
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     detector = ZooKeeperMaster(session, url.path)
     detector.start()
@@ -83,7 +83,7 @@ def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
 def test_masters_whose_sessions_expired_are_registered_again(tmp_path: Path) -> None:
     """The master that the detector then finds either leads or redirects to the leader."""
     path = f"/mesos-{uuid.uuid4().hex}"
-    servers = real_zookeeper.shared(1)
+    servers = real_zookeeper.shared_servers(1)
     url, line = ZooKeeperUrl.parse(servers.url(path)), real_zookeeper.Line(servers.addresses)
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     detector = ZooKeeperMaster(session, url.path)
@@ -138,7 +138,7 @@ def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: 
 
     An agent that is still trying to register with it must move on to its successor.
     """
-    url = ZooKeeperUrl.parse(real_zookeeper.shared(1).url(f"/mesos-{uuid.uuid4().hex}"))
+    url = ZooKeeperUrl.parse(real_zookeeper.shared_servers(1).url(f"/mesos-{uuid.uuid4().hex}"))
     session = ZooKeeperSession(url, timeout_seconds=4.0)
     detector = ZooKeeperMaster(session, url.path)
     detector.start()
@@ -173,7 +173,7 @@ def refuses_connections(address: str) -> bool:
 
 def test_embedded_masters_refuse_a_zookeeper_path_that_other_masters_use(tmp_path: Path) -> None:
     """The two groups could not share a leader.  A killed process's znodes are waited out."""
-    servers = real_zookeeper.shared(1)
+    servers = real_zookeeper.shared_servers(1)
     url = servers.url(f"/mesos-{uuid.uuid4().hex}")
     options = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}
     with running(tmp_path / "one", **options) as mesos:

@@ -30,7 +30,7 @@ TIMEOUT = 60.0
 def saved_record():
     """Save a record anonymously, and yield the URL, its parent znode, the session and the store."""
     path = f"/guarded/{uuid.uuid4().hex}"
-    address = real_zookeeper.shared(1).servers[0].address
+    address = real_zookeeper.shared_servers(1).servers[0].address
     url = ZooKeeperUrl.parse(f"zk://{address}{path}")
     session = ZooKeeperSession(url)
     until(lambda: session.connected)

@@ -69,7 +69,7 @@ def test_the_last_known_leading_master_is_kept_while_zookeeper_is_unreachable(
 
 
 def test_the_master_detector_reports_that_zookeeper_is_unreachable() -> None:
-    with real_zookeeper.line(real_zookeeper.shared(1)) as line:
+    with real_zookeeper.line(real_zookeeper.shared_servers(1)) as line:
         line.cut()
         url = ZooKeeperUrl.parse(line.url("/mesos"))
         session = ZooKeeperSession(url, timeout_seconds=4.0)

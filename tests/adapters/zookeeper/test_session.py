@@ -117,14 +117,14 @@ def test_the_session_survives_a_reconnect_during_a_dns_outage(monkeypatch) -> No
     """Otherwise a restart of one server would cost the session, and a scheduler its leadership."""
     with (
         name_servers(monkeypatch, zk1=["127.0.0.1"]) as servers,
-        real_zookeeper.line(real_zookeeper.shared(1)) as line,
+        real_zookeeper.line(real_zookeeper.shared_servers(1)) as line,
     ):
         url = ZooKeeperUrl.parse(f"zk://zk1:{line.ports[0]}/path")
         session = ZooKeeperSession(url, timeout_seconds=10.0)
         try:
             until(lambda: session.connected)
             before = session.session_id
-            servers.fall_silent()
+            servers.hang_lookups()
             line.cut()
             until(lambda: not session.connected)
             line.mend()
@@ -159,7 +159,7 @@ def test_the_client_reconnects_to_a_zookeeper_server_whose_data_was_wiped(tmp_pa
 
 
 def test_a_tls_session_connects_only_with_a_client_certificate(tmp_path) -> None:
-    server = real_zookeeper.shared(1).servers[0]
+    server = real_zookeeper.shared_servers(1).servers[0]
     with tls_front(server.address, tmp_path) as front:
         url = ZooKeeperUrl.parse(f"zk://{front.address}/path")
         tls = ZooKeeperTls(

@@ -40,7 +40,9 @@ class StageWithAdmin(StageWithHistory):
         if isinstance(event, OperatorAsked):
             self.requests.append(event)
             self.feed(event)
-            self.operator.submit([x for x in self.asked if isinstance(x, AnswerOperator)][-1])
+            self.operator.submit(
+                [x for x in self.issued_commands if isinstance(x, AnswerOperator)][-1]
+            )
 
 
 @contextmanager

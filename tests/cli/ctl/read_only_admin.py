@@ -15,7 +15,7 @@ from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli import ctl
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
-from tests.cluster.test_report import staged
+from tests.cluster.setups import model_and_time_after
 
 HEALTHY = "given healthy"
 ONE_DEAD = """\
@@ -28,7 +28,7 @@ tick 3"""
 @contextmanager
 def serve_admin_after(story, events=None):
     """Play `story`, and yield the address of an admin interface for the resulting cluster."""
-    with serve_admin_for_models([staged(story)], events) as address:
+    with serve_admin_for_models([model_and_time_after(story)], events) as address:
         yield address
 
 

@@ -16,7 +16,7 @@ from tests.cli.ctl.operating import BACKED_UP, cluster_after
 from tests.cli.ctl.stories import RESTORE_STARTED, RESTORED, UNDO_BACKUP
 from tests.cluster import backed_up
 from tests.cluster.stage import Stage
-from tests.docs.test_links import ROOT
+from tests.docs.manual_pages import ROOT
 
 TAKE_BACKUP = """\
 tick 2

@@ -352,26 +352,26 @@ def port(backup_folder):
 def test_a_restore_can_fall_back_to_the_last_revision_before_a_damaged_change_log_file(
     port, backup_folder
 ):
-    assert port.sound().revision == 12
+    assert port.assert_restorable().revision == 12
     damage(*backup_folder.segments(10, 12))
-    refused = port.checks()
+    refused = port.check_backup()
     assert (".log/10-12-" in refused.name, refused.sound_until) == (True, 10)
-    assert port.sound(None, refused.name).revision == 10
+    assert port.assert_restorable(None, refused.name).revision == 10
     backup_folder.segments(10, 12)[0].unlink()
-    assert port.sound(None, port.checks().name).revision == 10
+    assert port.assert_restorable(None, port.check_backup().name).revision == 10
 
 
 def test_if_the_newest_backup_is_damaged_an_older_one_plus_the_log_restores_all_writes(
     port, backup_folder, first
 ):
     damage(backup_folder.folder / f"{first.backup_name(9)}.db")
-    point = port.sound(None, port.checks().name)
+    point = port.assert_restorable(None, port.check_backup().name)
     assert (point.name, point.revision) == (first.backup_name(2), 12)
 
 
 def test_a_restore_without_the_change_log_chooses_the_newest_snapshot(port, first):
     command = CheckBackup(source=Source(), origin="", refused=(), seconds=LIMIT, with_log=False)
-    point = port.asks(command).point
+    point = port.execute(command).point
     assert (point.name, point.revision, point.moment) == (first.backup_name(9), 9, None)
 
 

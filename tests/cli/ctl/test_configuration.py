@@ -30,7 +30,7 @@ def scheduler(tmp_path_factory):
     (folder / "own.yaml").write_text(own_settings)
     with stand_on_master(folder, f"127.0.0.1:{free_port()}") as stand:
         flags = (token_flag(folder), f"-config={folder}/own.yaml", "-sandbox-cpu-limit=0.5")
-        process = stand.scheduler(*flags)
+        process = stand.start_scheduler(*flags)
         until(lambda: process.stats()["epoch"], "the record is loaded")
         yield process
 

@@ -87,7 +87,9 @@ class ConfiguredCluster:
     def request(self, event_type, **fields):
         """Send an operator's request, assert that it is accepted, and return the answer."""
         self.stage.feed(event_type(number=1, **fields))
-        *_, answer = (sent for sent in self.stage.asked if isinstance(sent, AnswerOperator))
+        *_, answer = (
+            sent for sent in self.stage.issued_commands if isinstance(sent, AnswerOperator)
+        )
         assert answer.accepted, answer.text
         return answer
 

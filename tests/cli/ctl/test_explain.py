@@ -7,7 +7,7 @@ import pytest
 from etcdmesos.cli import ctl
 from etcdmesos.cli.ctl.explain import names, section
 from etcdmesos.errors import BadUsage
-from tests.adapters.admin.test_alerts import RULES
+from tests.adapters.admin.alert_rules import ALERT_RULES
 from tests.cli.ctl.read_only_admin import ONE_DEAD, ctl_output
 
 
@@ -51,7 +51,7 @@ def test_a_misspelt_term_gets_a_suggestion():
         ctl.run(["explain", "nospaec"], {})
 
 
-@pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
+@pytest.mark.parametrize("rule", ALERT_RULES, ids=lambda rule: rule["alert"])
 def test_explain_prints_the_runbook_of_a_named_alert(capsys, rule):
     name = rule["alert"]
     text = explain(capsys, name)

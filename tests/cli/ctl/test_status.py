@@ -22,7 +22,7 @@ from etcdmesos.client.errors import NotServing, WaitTimeout
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind, status_line
 from etcdmesos.errors import BadUsage
-from tests.adapters.admin.test_alerts import RESEEDED
+from tests.adapters.admin.metric_samples import RESEEDED
 from tests.cli.ctl.read_only_admin import (
     HEALTHY,
     ONE_DEAD,
@@ -31,8 +31,8 @@ from tests.cli.ctl.read_only_admin import (
     serve_admin_after,
     serve_admin_for_models,
 )
-from tests.cluster.test_report import staged
-from tests.cluster.test_scripts import blocks
+from tests.cluster.setups import model_and_time_after
+from tests.cluster.story_files import story_blocks
 
 NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
 SEED_SERVES = """given healthy reseed_timeout=20
@@ -119,7 +119,7 @@ def test_status_reports_the_cluster_as_down_during_a_nospace_alarm(capsys):
 
 
 def test_possible_data_loss_is_shown_first_by_the_status_and_explain_commands(capsys):
-    model, now = staged(HEALTHY)
+    model, now = model_and_time_after(HEALTHY)
     record = evolve(model.record, reseeds=(evolve(RESEEDED, unacknowledged=True),))
     with serve_admin_for_models([(evolve(model, record=record), now)]) as address:
         assert "\x1b[32m" not in ctl_terminal_output(f"-admin={address}", "status")
@@ -138,7 +138,7 @@ def test_a_scheduler_failover_does_not_reset_healthy_since(capsys, previous_stat
         at = datetime(2026, 1, number, tzinfo=UTC)
         about = {"state": state, "since": at.isoformat()}
         events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text=state, about=about), 0.0, at)
-    model, now = staged(HEALTHY)
+    model, now = model_and_time_after(HEALTHY)
     model = evolve(model, settings=evolve(model.settings, wall_clock=at.timestamp()))
     with serve_admin_for_models([(model, now)], events) as address:
         ctl.run([f"-admin={address}", "status"], {})
@@ -174,13 +174,13 @@ def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
 
 
 def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
-    models = [staged(HEALTHY)]
+    models = [model_and_time_after(HEALTHY)]
     program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()"]
     with serve_admin_for_models(models) as address:
         command = [*program, f"-admin={address}", "status", "-w"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             full_status = [process.stdout.readline() for _ in range(10)]
-            models.append(staged(ONE_DEAD))
+            models.append(model_and_time_after(ONE_DEAD))
             changes = [process.stdout.readline().split(" ", 1)[1] for _ in range(4)]
             process.kill()
     assert full_status[0].startswith("c: healthy since ")
@@ -281,8 +281,13 @@ def test_wait_healthy_keeps_waiting_and_says_why(capsys, story, state):
 
 
 def test_the_progress_line_of_etcd_mesos_local_names_the_phase_once():
-    assert status_line(v1.status(*staged(HEALTHY)), ": ") == "healthy: all 3 members are healthy"
-    assert status_line(v1.status(*staged(SEED_SERVES)), ": ").startswith("reseeding (generation 2)")
+    assert (
+        status_line(v1.status(*model_and_time_after(HEALTHY)), ": ")
+        == "healthy: all 3 members are healthy"
+    )
+    assert status_line(v1.status(*model_and_time_after(SEED_SERVES)), ": ").startswith(
+        "reseeding (generation 2)"
+    )
 
 
 def test_wait_healthy_ignores_a_problem_that_does_not_affect_clients(capsys):
@@ -307,7 +312,7 @@ def test_status_says_why_a_restore_was_abandoned_instead_of_announcing_a_new_clu
 def test_wait_prints_a_reseed_countdown_only_once(capsys):
     no_leader = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
     majority_lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
-    model, model_time = staged(f"{no_leader}\n{majority_lost}")
+    model, model_time = model_and_time_after(f"{no_leader}\n{majority_lost}")
     started = time.monotonic()
 
     class ModelsWithRunningClock:
@@ -324,7 +329,9 @@ def test_members_are_listed_as_external_after_the_cluster_has_moved_out_of_mesos
     """The record and the tasks are gone, but the cluster still runs."""
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
     story = "\n".join(
-        directives for directives, expected in blocks(script.read_text()) if expected is not None
+        directives
+        for directives, expected in story_blocks(script.read_text())
+        if expected is not None
     )
     output = ctl_output(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
     assert [line.split()[::2][:2] for line in output.splitlines()[1:]] == [

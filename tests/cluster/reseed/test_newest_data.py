@@ -44,7 +44,7 @@ def test_the_change_log_is_applied_over_a_survivors_uncommitted_writes():
     stage.play("found memory 103\ntick 0.01")
     published = [
         (command.after, command.last)
-        for command in stage.asked
+        for command in stage.issued_commands
         if isinstance(command, c.PublishChanges)
     ]
     assert published == [(100, 103)]
@@ -68,7 +68,7 @@ def test_a_backup_from_a_later_term_is_preferred_to_a_survivors_uncommitted_writ
 def test_uncommitted_writes_become_part_of_the_seed_but_not_of_the_old_clusters_backups():
     stage = survivor_with_tail("given healthy backups=yes", "catalogue 60@103")
     assert stage.model.record.reseed.seed_snapshot.revision == 105
-    assert not any(isinstance(command, c.PrepareUpload) for command in stage.asked)
+    assert not any(isinstance(command, c.PrepareUpload) for command in stage.issued_commands)
 
 
 def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log():

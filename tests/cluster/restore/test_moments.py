@@ -52,7 +52,7 @@ def request_restore(stage: Stage, **request: Any) -> c.AnswerOperator:
 
 
 def last_command(stage: Stage, kind: Any) -> Any:
-    return next(command for command in reversed(stage.asked) if isinstance(command, kind))
+    return next(command for command in reversed(stage.issued_commands) if isinstance(command, kind))
 
 
 def status(stage: Stage) -> dict[str, Any]:
@@ -186,7 +186,7 @@ def test_an_ambiguous_time_fails_the_restore_of_a_new_cluster() -> None:
         "it occurs twice",
     )
     assert not report["members"]
-    assert not any(isinstance(command, c.CheckBackup) for command in stage.asked)
+    assert not any(isinstance(command, c.CheckBackup) for command in stage.issued_commands)
 
 
 LOCKED_OUT = "if root's password has changed since then, the scheduler is locked out"

@@ -16,7 +16,7 @@ from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.protocol import orders
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.options import Options
-from tests.cluster.make import restored
+from tests.cluster.make import completed_restore
 from tests.simulation.oracles import backed_up, make
 from tests.simulation.oracles.reseedings import sent_to_executor
 
@@ -43,7 +43,7 @@ SERVED = evolve(
         for m in make.SERVED.members
     ),
 )
-COMPLETED = restored(
+COMPLETED = completed_restore(
     2,
     "etcd-4",
     source=NAME,
@@ -145,7 +145,7 @@ FETCH = orders.FetchBackup(
 )
 BEGUN = (*LOST, REQUESTED, BACKED_UP, stored(CHOOSING))
 SEEDED = (*BEGUN, CHECKED, stored(FETCHING, SEED), stored(SEEDING, SEED))
-RESTORED = (*SEEDED, restored(), started(), make.stored(NEW))
+RESTORED = (*SEEDED, completed_restore(), started(), make.stored(NEW))
 
 UNDO_BACKUP = backed_up.backup_name(13)
 ROLLBACK = Reseed(
@@ -205,13 +205,13 @@ CASES = {
         "an attempt uses generation 1, but 1 is current",
     ),
     "restores_are_on_record": (
-        (*SEEDED, restored()),
-        (*SEEDED, restored(sha256="cd")),
+        (*SEEDED, completed_restore()),
+        (*SEEDED, completed_restore(sha256="cd")),
         "the restored snapshot is not the one in the record",
     ),
     "restored_clusters_are_new": (
-        (*SEEDED, restored(), started()),
-        (*SEEDED, restored(), started(cluster_id="c1")),
+        (*SEEDED, completed_restore(), started()),
+        (*SEEDED, completed_restore(), started(cluster_id="c1")),
         "on data of cluster c1",
     ),
     "the_restored_serve_alone": (
@@ -332,10 +332,10 @@ REFUSED = (
         (*BEGUN, stored(FETCHING, SEED), stored(FETCHING, make.member(5, generation=2))),
         "etcd-4 and etcd-5 both belong to generation 2",
     ),
-    ("restores_are_on_record", (*BEGUN, restored()), "which is not in the record"),
+    ("restores_are_on_record", (*BEGUN, completed_restore()), "which is not in the record"),
     (
         "restores_are_on_record",
-        (*SEEDED, restored(bump=5)),
+        (*SEEDED, completed_restore(bump=5)),
         "revisions are raised by 5, but the record says 0",
     ),
     (
@@ -345,7 +345,7 @@ REFUSED = (
     ),
     (
         "restored_clusters_are_new",
-        (make.etcd_started(1), *SEEDED, restored(), started()),
+        (make.etcd_started(1), *SEEDED, completed_restore(), started()),
         "the restored member etcd-4 starts while etcd-1 is running",
     ),
     (
