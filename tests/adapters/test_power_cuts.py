@@ -26,7 +26,7 @@ from etcdmesos.executor.model import ExecutorRecord
 from tests.adapters.sandbox.wal_files import FIRST_RECORDS, write_log
 from tests.cluster import make
 from tests.deployment.commands import INIT_FLAGS, init
-from tests.released.test_repository import FOLDER as REPOSITORY
+from tests.released.old_repository import OLD_REPOSITORY
 from tests.support.free_ports import free_port
 from tests.support.power_cut import durable_writes
 
@@ -119,9 +119,9 @@ def test_a_backup_in_a_folder_is_durable(tmp_path):
 def test_a_fetched_backup_is_durable(tmp_path, revision):
     flags = [
         f"-admin=127.0.0.1:{free_port()}",
-        f"-backup-url=file://{REPOSITORY}",
+        f"-backup-url=file://{OLD_REPOSITORY}",
         "-cluster-name=shop",
-        f"-backup-private-key-file={REPOSITORY}/test-only.key",
+        f"-backup-private-key-file={OLD_REPOSITORY}/test-only.key",
     ]
     with durable_writes(tmp_path, scratch=["*.partial", ".rebuild-*/*"]):
         ctl.run(["backup", "fetch", f"-at={revision}", f"-to={tmp_path}/x.db", *flags], {})

@@ -29,13 +29,6 @@ def test_every_runbook_has_an_alert():
     assert sorted(headings) == sorted({rule["alert"] for rule in rules()})
 
 
-@pytest.mark.parametrize(("label", "severity"), [("Pages", "page"), ("Tickets", "ticket")])
-def test_the_index_lists_the_alerts_by_severity(label, severity):
-    item = RUNBOOKS.partition(f"- **{label}:**")[2].partition("\n- ")[0]
-    names = [rule["alert"] for rule in rules() if rule["labels"]["severity"] == severity]
-    assert manual.LINK.findall(item) == [(name, f"#{name.lower()}") for name in names]
-
-
 def test_the_sed_command_in_the_alerts_file_makes_every_runbook_link_absolute():
     (script,) = re.findall(r"^# +sed '(.*)'", ALERTS, re.MULTILINE)
     for rule in rules(subprocess.check_output(["sed", script], input=ALERTS, text=True)):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode
-from pathlib import Path
 
 import pytest
 
@@ -18,9 +17,9 @@ from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import Source
 from etcdmesos.backups.timelines import Ending
+from tests.released.old_repository import OLD_REPOSITORY
 
-FOLDER = Path(__file__).parent / "repository-8a2d5d6"
-ANSWERS = json.loads((FOLDER / "moments.json").read_text())
+ANSWERS = json.loads((OLD_REPOSITORY / "moments.json").read_text())
 MOMENTS = [
     *((Moment(revision=answer["header"]["revision"]), answer) for answer in ANSWERS),
     *((Moment(time=answer["time"]), answer) for answer in ANSWERS[:-1]),
@@ -30,9 +29,9 @@ MOMENTS = [
 
 @pytest.fixture
 def repository() -> BackupRepository:
-    keys = PrivateKeys(read=lambda: (FOLDER / "test-only.key").read_text().split()[-1:])
+    keys = PrivateKeys(read=lambda: (OLD_REPOSITORY / "test-only.key").read_text().split()[-1:])
     return BackupRepository(
-        DirectoryTarget(FOLDER / "shop"), "shop", lambda: ANSWERS[-1]["time"], keys
+        DirectoryTarget(OLD_REPOSITORY / "shop"), "shop", lambda: ANSWERS[-1]["time"], keys
     )
 
 

@@ -18,7 +18,7 @@ from tests.adapters.mesos.scripted_master import ScriptedMaster
 from tests.cli.ctl.command_lines import BACKUP, EXTERNAL_MEMBER, REQUESTS
 from tests.cli.ctl.operating import BACKED_UP, LOST, cluster_after
 from tests.cluster import backed_up
-from tests.released.test_repository import FOLDER as REPOSITORY
+from tests.released.old_repository import OLD_REPOSITORY
 
 KEY_RESTORES = {
     f"restore {BACKUP} -at=5 -prefix=/orders/2 -delete-newer -without-backup": {
@@ -137,8 +137,8 @@ def test_a_key_restore_reports_its_arguments_and_its_result(line):
         members = tuple(evolve(m, host=host, client_port=int(port)) for m in record.members)
         assert {member.advertised_url for member in members} == {f"http://{etcd.address}"}
         stage.model = evolve(stage.model, record=evolve(record, members=members))
-        key = f"-backup-private-key-file={REPOSITORY}/test-only.key"
-        run_ctl(stage, line, f"-backup-url=file://{REPOSITORY}", "-cluster-name=shop", key)
+        key = f"-backup-private-key-file={OLD_REPOSITORY}/test-only.key"
+        run_ctl(stage, line, f"-backup-url=file://{OLD_REPOSITORY}", "-cluster-name=shop", key)
     expected = partial(e.RestoreKeysAsked, by="alice", **KEY_RESTORES[line])
     assert stage.requests == [
         expected(number=1, without_backup=True),

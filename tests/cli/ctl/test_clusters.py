@@ -113,7 +113,7 @@ def test_the_admin_flag_outranks_the_master_in_a_variable(master: TlsFront, admi
     with closing(Server({})) as other:
         environment = {"ETCD_MESOS_MASTER": other.address}
         ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}"], environment)
-        assert other.issued_commands == []
+        assert other.asked == []
 
 
 def listed_clusters(capsys: pytest.CaptureFixture[str], *arguments: str) -> list[dict]:

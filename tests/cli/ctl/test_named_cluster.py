@@ -9,7 +9,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
 from tests.cli.ctl.command_lines import REQUESTS
 from tests.cli.ctl.operating import BACKED_UP, cluster_after
-from tests.released.test_repository import FOLDER as REPOSITORY
+from tests.released.old_repository import OLD_REPOSITORY
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def run(stage, tmp_path, monkeypatch, capsys):
     """Run a command against cluster c.  Cluster shop has backups at the target of both files."""
     monkeypatch.chdir(tmp_path)
     for name in ("c", "shop"):
-        text = f"cluster-name: {name}\nbackup-url: file://{REPOSITORY}"
+        text = f"cluster-name: {name}\nbackup-url: file://{OLD_REPOSITORY}"
         (tmp_path / f"{name}.yaml").write_text(text)
 
     def run(line, **variables):
@@ -55,7 +55,7 @@ def test_no_command_uses_the_scheduler_of_another_cluster(stage, run, flags, var
 def test_a_name_on_the_command_line_protects_the_cluster_of_the_file(stage, run, flag):
     for line in (
         "restore latest -over-living",
-        f"restore -over-living -backup-url=file://{REPOSITORY}",
+        f"restore -over-living -backup-url=file://{OLD_REPOSITORY}",
         "restore -over-living -dry-run",
         "restore -cancel",
         "restore -prefix=/",
@@ -69,7 +69,7 @@ def test_a_name_on_the_command_line_protects_the_cluster_of_the_file(stage, run,
 
 def test_the_backups_of_another_cluster_can_be_read(run):
     assert json.loads(run("backup list -cluster-name=shop -o=json", CONFIG="c.yaml"))["backups"]
-    flags = f"-cluster-name=shop -backup-private-key-file={REPOSITORY}/test-only.key"
+    flags = f"-cluster-name=shop -backup-private-key-file={OLD_REPOSITORY}/test-only.key"
     assert run(f"backup verify {flags}", CONFIG="c.yaml").startswith("cluster shop:\n")
     assert run(f"changes {flags}", CONFIG="c.yaml").endswith("-dry-run -cluster-name=shop\n")
 
