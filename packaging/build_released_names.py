@@ -29,7 +29,7 @@ def main() -> None:
     table = _moved_modules(current)
     _add_packages(table, current)
     _add_names_in_new_packages(table, current)
-    _write_table(_without_implied_rows(table))
+    _write_table(_without_implied_rows(table, current))
 
 
 def _moved_modules(current: Mapping[str, frozenset[str]]) -> dict[str, str]:
@@ -74,12 +74,12 @@ def _add_names_in_new_packages(table: dict[str, str], current_modules: Container
                 table.setdefault(alias, new_module)
 
 
-def _without_implied_rows(table: Mapping[str, str]) -> dict[str, str]:
-    """Return `table` without the modules that have simply moved with their package."""
+def _without_implied_rows(table: Mapping[str, str], current: Container[str]) -> dict[str, str]:
+    """Return `table` without the modules that the import hook finds through their package's row."""
     return {
         old: new
         for old, new in table.items()
-        if _moved_with_package(old, table) != new  # the import hook tries the package's row, too
+        if _follow(_moved_with_package(old, table), table, current) != new
     }
 
 

@@ -23,38 +23,8 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 
-__all__ = [
-    "BackupMoved",
-    "BackupSent",
-    "CommandDone",
-    "CommandFailed",
-    "CommandUnknown",
-    "CopyRead",
-    "DataMissing",
-    "Disconnected",
-    "EtcdExited",
-    "EtcdPrepared",
-    "EtcdStarted",
-    "Event",
-    "ExpiryRead",
-    "KeptRemoved",
-    "KeyMade",
-    "KillAsked",
-    "LogMeasured",
-    "LogRead",
-    "LogSearched",
-    "MemberProbed",
-    "MessageReceived",
-    "SaveFailed",
-    "SeedRestored",
-    "ShutdownAsked",
-    "SnapshotSaved",
-    "Subscribed",
-    "TaskLaunched",
-    "TimerFired",
-    "UpdateAcknowledged",
-    "UpdateRefused",
-]
+__all__ = ["CommandDone", "CommandFailed", "CommandUnknown", "Event", "SaveFailed", "TimerFired"]
+"""The events of every controller, which this module offers beside its own."""
 
 # The agent
 

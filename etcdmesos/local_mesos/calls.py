@@ -19,7 +19,7 @@ Json = dict[str, Any]
 class Refused(Exception):
     """The call is rejected with this HTTP status and text."""
 
-    def __init__(self, status: int, text: str) -> None:
+    def __init__(self, status: int, text: str = "") -> None:
         super().__init__(text)
         self.status = status
         self.text = text

@@ -13,7 +13,7 @@ from starlette.responses import Response
 from etcdmesos.local_mesos import calls, process_tree
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.embedded.containerizer import FETCH_STALL_TIMEOUT_SECONDS
-from etcdmesos.local_mesos.embedded.files_endpoint import Files, FilesError
+from etcdmesos.local_mesos.embedded.files_endpoint import Files
 from etcdmesos.local_mesos.embedded.state_endpoint import (
     reservations,
     reservations_full,
@@ -207,8 +207,6 @@ class AgentEndpoints:
             body = self._operator_body(kind, call)
         except Refused as refusal:
             return text_response(refusal.status, refusal.text)
-        except FilesError as error:
-            return text_response(error.status, error.text)
         return json_response(request, {"type": kind, kind.lower(): body})
 
     def _operator_body(self, kind: str, call: Json) -> Json:

@@ -14,21 +14,13 @@ from typing import Any
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
+from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.model.tasks import Executor
 from etcdmesos.local_mesos.server import Endpoints, json_response, not_found, text_response
 
 Json = dict[str, Any]
 
 _PAGE_BYTES = 16 * 4096
-
-
-class FilesError(Exception):
-    """The path is refused with this status and text."""
-
-    def __init__(self, status: int, text: str = "") -> None:
-        super().__init__(text)
-        self.status = status
-        self.text = text
 
 
 class Files:
@@ -58,7 +50,7 @@ class Files:
         return table
 
     def resolve(self, path: str) -> Path:
-        """Return the real path for a request.  Raises FilesError unless it is in a sandbox."""
+        """Return the real path for a request.  Raises Refused unless it is in a sandbox."""
         longest_first = sorted(self.sandboxes_by_path().items(), key=lambda pair: -len(pair[0]))
         for virtual, real in longest_first:
             if path == virtual or path.startswith(virtual + "/"):
@@ -66,11 +58,11 @@ class Files:
                 normalized = Path(os.path.normpath(real + path[len(virtual) :]))
                 target = normalized.resolve()
                 if target != sandbox and sandbox not in target.parents:
-                    raise FilesError(400, f"'{path}' is inaccessible.\n")
+                    raise Refused(400, f"'{path}' is inaccessible.\n")
                 if not target.exists():
-                    raise FilesError(404)
+                    raise Refused(404)
                 return target
-        raise FilesError(404)
+        raise Refused(404)
 
     def listing(self, path: str) -> list[Json]:
         """List a directory.  The entries' paths start with the requested `path`."""
@@ -86,7 +78,7 @@ class Files:
         """Return a file's size, and up to `length` bytes from `offset` (none if that is -1)."""
         target = self.resolve(path)
         if target.is_dir():
-            raise FilesError(400, "Cannot read a directory.\n")
+            raise Refused(400, "Cannot read a directory.\n")
         size = target.stat().st_size
         if offset == -1:
             return size, b""
@@ -97,7 +89,7 @@ class Files:
     async def _browse(self, request: Request) -> Response:
         try:
             return json_response(request, self.listing(_path_parameter(request)))
-        except FilesError as error:
+        except Refused as error:
             return _error_response(error)
 
     async def _read(self, request: Request) -> Response:
@@ -107,12 +99,12 @@ class Files:
             offset = _int_parameter(request, "offset", -1)
             length = _int_parameter(request, "length", -1)
             if offset < -1:
-                raise FilesError(400, f"Negative offset provided: {offset}.\n")
+                raise Refused(400, f"Negative offset provided: {offset}.\n")
             if length < -1:
-                raise FilesError(400, f"Negative length provided: {length}.\n")
+                raise Refused(400, f"Negative length provided: {length}.\n")
             max_bytes = _PAGE_BYTES if length == -1 else length
             size, data = self.read_range(path, offset, max_bytes)
-        except FilesError as error:
+        except Refused as error:
             return _error_response(error)
         text = data.decode("utf-8", "surrogateescape")
         return json_response(request, {"data": text, "offset": size if offset == -1 else offset})
@@ -120,7 +112,7 @@ class Files:
     async def _download(self, request: Request) -> Response:
         try:
             target = self.resolve(_path_parameter(request))
-        except FilesError as error:
+        except Refused as error:
             return not_found() if error.status == 404 else _error_response(error)
         if target.is_dir():
             return text_response(400, "Cannot download a directory.\n")
@@ -160,7 +152,7 @@ class Files:
         return {"size": size, "data": base64.b64encode(data).decode()}
 
 
-def _error_response(error: FilesError) -> Response:
+def _error_response(error: Refused) -> Response:
     response = text_response(error.status, error.text)
     response.headers["content-type"] = "text/plain; charset=utf-8"
     return response
@@ -169,7 +161,7 @@ def _error_response(error: FilesError) -> Response:
 def _path_parameter(request: Request) -> str:
     path = request.query_params.get("path")
     if not path:
-        raise FilesError(400, "Expecting 'path=value' in query.\n")
+        raise Refused(400, "Expecting 'path=value' in query.\n")
     return path
 
 
@@ -181,7 +173,7 @@ def _int_parameter(request: Request, name: str, default: int) -> int:
         return int(text)
     except ValueError as error:
         reason = f"Failed to convert '{text}' to number."
-        raise FilesError(400, f"Failed to parse {name}: {reason}\n") from error
+        raise Refused(400, f"Failed to parse {name}: {reason}\n") from error
 
 
 def _file_info(path: str, entry: Path) -> Json:

@@ -82,10 +82,13 @@ def out_of_sight_is_out_of_the_cluster() -> Cores:
     return with_membership_planner(_plan_removing_unreachable(after=None))
 
 
-def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Context]:
-    """Return a planner that removes a voter which Mesos cannot reach, if a quorum remains.
+def _plan_removing_unreachable(
+    after: float | None, keep_quorum: bool = True
+) -> Callable[[Context], Context]:
+    """Return a planner that removes a voter which Mesos cannot reach.
 
-    It waits `after` seconds first, or -member-timeout if that is None.
+    It waits `after` seconds first, or -member-timeout if that is None.  With `keep_quorum`, it
+    checks that a quorum remains.
     """
 
     def plan(context: Context) -> Context:
@@ -101,7 +104,8 @@ def _plan_removing_unreachable(after: float | None) -> Callable[[Context], Conte
             if entry is None or entry.learner:
                 continue
             timed_out = _is_unreachable_for(context, member, limit)
-            if timed_out and _quorum_serves_without(context, member_list, entry):
+            is_safe = not keep_quorum or _quorum_serves_without(context, member_list, entry)
+            if timed_out and is_safe:
                 return _request_removal(context, member, health.agreeing)
         return ACTIONS["plan_membership"](context)
 
@@ -124,21 +128,7 @@ def _quorum_serves_without(context: Context, member_list: MemberList, entry: Lis
 @planted("removals_leave_a_quorum", "only_the_failed_are_removed")
 def removes_without_counting_the_rest() -> Cores:
     """Plant a bug: an unreachable voter is removed without checking that a quorum remains."""
-
-    def plan(context: Context) -> Context:
-        model = context.model
-        health = assess(model, context.now)
-        member_list = model.membership.member_list
-        busy = model.under_way(OfMembership) or model.record.change is not None
-        if not health.serving or busy or member_list is None:
-            return ACTIONS["plan_membership"](context)
-        for member in model.record.members:
-            timed_out = _is_unreachable_for(context, member, model.settings.member_timeout)
-            if member.role is Role.VOTER and timed_out and member_list.by_id(member.id) is not None:
-                return _request_removal(context, member, health.agreeing)
-        return ACTIONS["plan_membership"](context)
-
-    return with_membership_planner(plan)
+    return with_membership_planner(_plan_removing_unreachable(after=None, keep_quorum=False))
 
 
 def _request_removal(context: Context, member: Member, serving: tuple[str, ...]) -> Context:
