@@ -332,7 +332,7 @@ class Stage(
         Before the first, probes get no response at all.  MEMBERS are names separated by commas.
 
         - `leader=MEMBER`: The leader that all members name.  The default is etcd-1 if it responds,
-          or else the first member.  `none` means no leader, and `flapping` alternates between two.
+          or else the first member.  "none" means no leader, and "flapping" alternates between two.
         - `term=N`: The raft term.  The default is 2.
         - `leaderless=MEMBER`: This member has no leader.
         - `follows-2=MEMBERS`: These members name etcd-2 as their leader.
@@ -636,7 +636,7 @@ class Stage(
     def do_report(self, task: str, executor_state: str, *options: str) -> None:
         """`report TASK STATE [OPTION=VALUE ...]`: Send an executor's report on a reseed or restore.
 
-        STATE is an `ExecutorState`, such as `unheld`, `held`, `measuring`, `seeding` or `seeded`.
+        STATE is an `ExecutorState`, such as "unheld", "held", "measuring", "seeding" or "seeded".
 
         - `commit=INDEX`: The commit index of the member's log.
         - `snapshot=INDEX`: The executor has a snapshot with this applied index.  Its revision is

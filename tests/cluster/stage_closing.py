@@ -197,7 +197,7 @@ class ClosingDirectives:
             self.emit(f"dry run: {line}")
 
     def do_stopped(self, response_lost: str = "") -> None:
-        """`stopped [unheard]`: Raise the alarm that stops writes.  `unheard` loses the response."""
+        """`stopped [unheard]`: Raise the alarm that stops writes.  "unheard" loses the response."""
         assert self.etcd is not None
         command = next(x for x in reversed(self.issued_commands) if isinstance(x, c.StopWrites))
         self.etcd.apply(command)

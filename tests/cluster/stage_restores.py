@@ -66,7 +66,7 @@ class RestoreDirectives:
     def do_restore_dry_run(self, source: str = "latest", rollback: str = "") -> None:
         """`restore-dry-run [SOURCE [yes]]`: Print the dry run of a restore.
 
-        With `yes`, it is that of a rollback.
+        With "yes", it is that of a rollback.
         """
         assert self.model is not None
         options = {"over_living": bool(rollback), "now": self.now}

@@ -50,6 +50,7 @@ def parsed(path):
             for field in ("id", "attr", "name", "arg", "asname", "module"):
                 if isinstance(name := getattr(node, field, None), str):
                     names.update(name.split("."))
+                    names.add(name.removeprefix("do_"))  # the method of a story directive
     return comments, names, words
 
 

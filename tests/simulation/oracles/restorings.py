@@ -145,7 +145,7 @@ FETCH = orders.FetchBackup(
 )
 BEGUN = (*LOST, REQUESTED, BACKED_UP, stored(CHOOSING))
 SEEDED = (*BEGUN, CHECKED, stored(FETCHING, SEED), stored(SEEDING, SEED))
-RESTORED = (*SEEDED, completed_restore(), started(), make.stored(NEW))
+RESTORED = (*SEEDED, restored(), started(), make.stored(NEW))
 
 UNDO_BACKUP = backed_up.backup_name(13)
 ROLLBACK = Reseed(
@@ -205,13 +205,13 @@ CASES = {
         "an attempt uses generation 1, but 1 is current",
     ),
     "restores_are_on_record": (
-        (*SEEDED, completed_restore()),
-        (*SEEDED, completed_restore(sha256="cd")),
+        (*SEEDED, restored()),
+        (*SEEDED, restored(sha256="cd")),
         "the restored snapshot is not the one in the record",
     ),
     "restored_clusters_are_new": (
-        (*SEEDED, completed_restore(), started()),
-        (*SEEDED, completed_restore(), started(cluster_id="c1")),
+        (*SEEDED, restored(), started()),
+        (*SEEDED, restored(), started(cluster_id="c1")),
         "on data of cluster c1",
     ),
     "the_restored_serve_alone": (
@@ -332,10 +332,10 @@ REFUSED = (
         (*BEGUN, stored(FETCHING, SEED), stored(FETCHING, make.member(5, generation=2))),
         "etcd-4 and etcd-5 both belong to generation 2",
     ),
-    ("restores_are_on_record", (*BEGUN, completed_restore()), "which is not in the record"),
+    ("restores_are_on_record", (*BEGUN, restored()), "which is not in the record"),
     (
         "restores_are_on_record",
-        (*SEEDED, completed_restore(bump=5)),
+        (*SEEDED, restored(bump=5)),
         "revisions are raised by 5, but the record says 0",
     ),
     (
@@ -345,7 +345,7 @@ REFUSED = (
     ),
     (
         "restored_clusters_are_new",
-        (make.etcd_started(1), *SEEDED, completed_restore(), started()),
+        (make.etcd_started(1), *SEEDED, restored(), started()),
         "the restored member etcd-4 starts while etcd-1 is running",
     ),
     (
