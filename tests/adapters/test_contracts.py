@@ -21,6 +21,10 @@ CAUGHT_BY = {
 
 
 def test_the_adapter_contract_tests_catch_each_deliberately_broken_adapter(tmp_path):
+    """Each adapter in broken_adapters.py has one bug.
+
+    CAUGHT_BY maps it to the contract test that must fail, in a separate pytest run.
+    """
     shutil.copy(Path(__file__).with_name("broken_adapters.py"), tmp_path / "test_adapters.py")
     options = ["-p", "no:schemathesis", "-Werror", "--tb=line", "--basetemp=tmp"]
     output = subprocess.run(
@@ -29,5 +33,6 @@ def test_the_adapter_contract_tests_catch_each_deliberately_broken_adapter(tmp_p
     failures = re.findall(r"^FAILED \S+::test_(\w+)\[(\w+)", output, re.MULTILINE)
     assert {adapter for _, adapter in failures} == set(CAUGHT_BY), output
     assert {(test, adapter) for adapter, test in CAUGHT_BY.items()} <= set(failures)
+    # A failure shows the compared values, so pytest has rewritten the contracts' assertions.
     assert "assert 8 == 1" in output
     assert "assert () == ('2026" in output

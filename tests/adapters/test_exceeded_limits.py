@@ -31,6 +31,10 @@ from tests.support.waiting import LIMIT
 
 @pytest.mark.parametrize(("days", "kept"), [(31, True), (32, False)])
 def test_stored_events_are_deleted_after_31_days(tmp_path, days, kept):
+    """Events are stored in pieces, which are deleted whole.
+
+    The old events fill more than one piece, so today's event does not share the first one.
+    """
     store, events, reloaded = FileHistory(tmp_path, ""), EventLog(), EventLog()
     stored = StoredEvents(events, store)
     for number in range(PIECE_BYTES // 500):
@@ -38,12 +42,17 @@ def test_stored_events_are_deleted_after_31_days(tmp_path, days, kept):
     stored.save()
     events.add(member_event("today"), 0.0, NOON)
     stored.save()
+    # The first `save` loads the stored events into `reloaded`.
     StoredEvents(reloaded, store).save()
     first, *_, last = event_texts(reloaded)
     assert (first.startswith("0 "), last) == (kept, "today")
 
 
 def test_a_recent_event_is_merged_with_its_repeat_after_hundreds_of_others():
+    """The log tracks the repeats of only a limited number of recent events.
+
+    So the second 299 is counted in its existing entry, but the second 0 gets a new entry.
+    """
     events = EventLog()
     for number in (*range(300), 299, 0):
         events.add(member_event(str(number)), 0.0)
@@ -52,6 +61,7 @@ def test_a_recent_event_is_merged_with_its_repeat_after_hundreds_of_others():
 
 
 def test_a_daemons_log_is_rotated_at_64_mib_and_five_old_files_are_kept(tmp_path):
+    """LOGGING_PROGRAM logs a few lines to daemon.log, which is already at the size limit."""
     names = ["daemon.log", *(f"daemon.log.{number}" for number in range(1, 6))]
     for name in names:
         (tmp_path / name).write_text(name)
@@ -63,11 +73,16 @@ def test_a_daemons_log_is_rotated_at_64_mib_and_five_old_files_are_kept(tmp_path
 
 
 def test_reading_a_members_log_frees_its_slot_among_the_eight_concurrent_reads():
+    """The ninth read in a row would be refused if finished reads kept their slots."""
     with serve_logs() as url:
         assert [get_json(f"{url}?member=etcd-1")[0] for _ in range(9)] == [200] * 9
 
 
 def test_a_members_log_is_not_searched_to_its_start_if_probes_fill_it():
+    """The endpoint hides the lines that the scheduler's probes cause in etcd's log.
+
+    It searches backwards for other lines, but stops before it reaches "long ago".
+    """
     with serve_logs(
         log=b"long ago\n" + 10_000 * PROBE_LOG_LINE + b"recently\n" + PROBE_LOG_LINE
     ) as url:
@@ -84,6 +99,7 @@ def test_a_record_file_above_16_mib_is_unreadable(tmp_path):
 
 @pytest.mark.parametrize("excess", [0, 1])
 def test_a_manifest_above_64_kib_counts_as_broken_and_hides_no_other_backup(tmp_path, excess):
+    """The folder has 40 valid backups.  Spaces pad the first manifest to 64 KiB plus `excess`."""
     folder = IndexedFolder(tmp_path)
     manifest = tmp_path / f"{folder.names[0]}.json"
     manifest.write_bytes(manifest.read_bytes().ljust((64 << 10) + excess))
@@ -93,6 +109,7 @@ def test_a_manifest_above_64_kib_counts_as_broken_and_hides_no_other_backup(tmp_
 
 
 def test_a_listing_of_more_than_5000_pages_fails_instead_of_omitting_backups():
+    # Each page has one name.  The query is the number of pages left, and None ends the listing.
     def page(remaining):
         return [remaining], remaining - 1 or None
 
@@ -107,6 +124,10 @@ def test_a_long_error_of_a_backup_target_is_cut_to_300_characters():
 
 
 def test_a_large_snapshot_goes_to_s3_in_at_most_100_parts_or_is_refused():
+    """The parts must have room for twice the estimated size, and S3 allows 5 GiB per part.
+
+    ScriptedMaster serves only as an HTTP server with a fixed response.
+    """
     with closing(ScriptedMaster()) as server:
         # The upload ID is sent back as a body, and this server parses bodies as JSON.
         root = b"InitiateMultipartUploadResult"
@@ -122,18 +143,28 @@ def test_a_large_snapshot_goes_to_s3_in_at_most_100_parts_or_is_refused():
 
 
 def test_a_full_queue_of_ttl_requests_skips_new_leases_until_it_has_room():
+    """Revision 1 fills the queue with puts on lease 7, so lease 8 is dropped and lease 9 is not.
+
+    Each pair in `leases` is a lease ID and its TTL, where 0 means unknown.
+    """
     fetched = []
     queue = TtlQueue(fetched.extend)
     queue.add(Revision(1, 0.0, (), leases=((7, 0),) * MAX_WAITING_PUTS))
     queue.add(Revision(2, 0.0, (), leases=((8, 0),)))
+    # Only one lease is queued.  The answer 0 says that it is gone, which empties the queue.
     assert queue.fetch_batch(lambda leases: dict.fromkeys(leases, 0), 0.0) == 1
     queue.add(Revision(3, 0.0, (), leases=((9, 0),)))
     queue.fetch_batch(lambda leases: dict.fromkeys(leases, 60), 0.0)
+    # The fields are the revision, the lease ID and the TTL.
     assert fetched == [(3, 9, 60)]
 
 
 @pytest.mark.parametrize(("excess", "movable"), [(0, True), (1, False)])
 def test_the_proxy_stops_parsing_a_connection_with_a_line_above_16_kib(excess, movable):
+    """The proxy may move a connection to another member only between two messages.
+
+    Once it has stopped parsing, it never reports such a point.
+    """
     messages = Http1Messages()
     for data in (b"GET / HTTP/1.1\r\n", b"Cookie: ".ljust((16 << 10) + excess, b"x"), b"\r\n\r\n"):
         messages.feed(data)

@@ -65,13 +65,19 @@ def in_berlin() -> Iterator[None]:
     ],
 )
 def test_each_time_format_parses_to_the_right_utc_time(text: str, utc: str) -> None:
+    """NOW is 2026-12-24 13:10 UTC, which is 14:10 in the local time zone, Berlin.
+
+    A time without a date is the most recent such time, so 14:11 is yesterday.
+    """
     parsed = parse_moment(text, now=NOW)
     assert parsed.moment == Moment(time=unix_time(utc))
     assert utc in parsed.meaning
+    # `exact` is a text that names the same moment whenever it is parsed.
     assert parse_moment(parsed.exact, now=NOW + 1e6).moment == parsed.moment
 
 
 def test_a_time_without_a_zone_uses_the_local_utc_offset_in_effect_on_its_date() -> None:
+    """The local time zone is Berlin's, and NOW is in December."""
     assert "CET, +01:00" in parse_moment("14:02", now=NOW).meaning
     assert "CEST, +02:00" in parse_moment("2026-07-01 14:02", now=NOW).meaning
 
@@ -83,6 +89,7 @@ def test_a_restore_point_may_be_a_revision_number_or_the_word_end() -> None:
 
 
 def test_range_bounds_may_be_durations_and_dates() -> None:
+    """A duration counts back from now.  A date is midnight in the local time zone, Berlin."""
     assert (
         parse_range_bound("1h", now=NOW).moment
         == parse_range_bound("-1h", now=NOW).moment
@@ -121,11 +128,16 @@ def test_range_bounds_may_be_durations_and_dates() -> None:
     ids=lambda text: text[:24],
 )
 def test_an_invalid_restore_point_is_rejected_with_a_reason(text: str, reason: str) -> None:
+    """The local time zone is Berlin's, whose clocks change on 29 March and 25 October 2026."""
     with pytest.raises(ValueError, match=reason):
         parse_moment(text, now=NOW)
 
 
 def test_a_time_without_a_zone_is_rejected_only_if_daylight_saving_makes_it_ambiguous() -> None:
+    """The local time zone is Berlin's, where 02:30 occurs twice on 25 October 2026.
+
+    At 08:00 UTC, the most recent 12:00 is that of the day before, which was still summer time.
+    """
     with pytest.raises(ClockChange):
         parse_moment("02:30", now=unix_time("2026-10-25T12:00:00Z"))
     noon = parse_moment("12:00", now=unix_time("2026-10-25T08:00:00Z"))

@@ -35,6 +35,7 @@ DATA = "data/etcd-1"
 
 @pytest.mark.parametrize("remove", [FileStore.delete, FileStore.put_aside])
 def test_saving_and_removing_the_schedulers_record_is_durable(tmp_path, remove):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     with durable_writes(tmp_path):
         store = FileStore(tmp_path / "new", "etcd-c")
     with closing(store):
@@ -46,7 +47,10 @@ def test_saving_and_removing_the_schedulers_record_is_durable(tmp_path, remove):
 
 
 def test_writing_and_removing_history_files_is_durable(tmp_path):
-    """The notes on whether an operator has ended a cluster are such files, too."""
+    """The notes on whether an operator has ended a cluster are such files, too.
+
+    `durable_writes` fails unless its block changes files and fsyncs every change.
+    """
     history = FileHistory(tmp_path, "")
     with durable_writes(tmp_path):
         history.write("events", b"[]")
@@ -55,16 +59,19 @@ def test_writing_and_removing_history_files_is_durable(tmp_path):
 
 
 def test_the_programs_for_undoing_a_rollout_are_durable(tmp_path):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     (tmp_path / "etcd").write_text("a program")
     with durable_writes(tmp_path):
         archive_programs(tmp_path / "artifacts/etcd-c", {"etcd": tmp_path / "etcd"})
 
 
 def test_the_executors_record_is_durable_even_on_a_full_disk(tmp_path):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     store = SandboxRecord(tmp_path)
     with durable_writes(tmp_path):
         store.save(ExecutorRecord(epoch=1))
     (file,) = tmp_path.iterdir()
+    # The next save uses this temporary file, so its write fails with ENOSPC.
     Path(f"{file}.new").symlink_to("/dev/full")
     with durable_writes(tmp_path):
         store.save(ExecutorRecord(epoch=2))
@@ -72,6 +79,7 @@ def test_the_executors_record_is_durable_even_on_a_full_disk(tmp_path):
 
 
 def test_writing_and_moving_a_file_to_new_folders_of_a_sandbox_is_durable(tmp_path):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     with durable_writes(tmp_path):
         write_atomically(tmp_path / "reseed/2/snapshot.db", [b"data"])
     with durable_writes(tmp_path):
@@ -80,7 +88,10 @@ def test_writing_and_moving_a_file_to_new_folders_of_a_sandbox_is_durable(tmp_pa
 
 @pytest.mark.parametrize("on_volume", [False, True])
 def test_a_new_data_directory_is_durable(tmp_path, on_volume):
-    """etcd syncs only what is inside it."""
+    """etcd syncs only what is inside its data directory, so `prepare` must sync the rest.
+
+    `durable_writes` fails unless its block changes files and fsyncs every change.
+    """
     (tmp_path / "volume").mkdir()
     with durable_writes(tmp_path):
         if on_volume:
@@ -90,6 +101,10 @@ def test_a_new_data_directory_is_durable(tmp_path, on_volume):
 
 @pytest.mark.parametrize("other_disk", [False, True])
 def test_taking_over_the_data_of_an_earlier_task_is_durable(tmp_path, monkeypatch, other_disk):
+    """A member's new task moves the data from the old sandbox, or copies it from another disk.
+
+    `durable_writes` fails unless every change is fsynced, except in `scratch` paths.
+    """
     old, new = tmp_path / "old", tmp_path / "new"
     content = write_log(old / DATA, FIRST_RECORDS).read_bytes()
     new.mkdir()
@@ -107,6 +122,7 @@ def test_taking_over_the_data_of_an_earlier_task_is_durable(tmp_path, monkeypatc
 
 
 def test_a_backup_in_a_folder_is_durable(tmp_path):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     target = DirectoryTarget(tmp_path / "backups/shop")
     with durable_writes(tmp_path):
         upload = target.prepare_upload("x.db", size=4, seconds=60.0)
@@ -117,6 +133,10 @@ def test_a_backup_in_a_folder_is_durable(tmp_path):
 
 @pytest.mark.parametrize("revision", [1, 5], ids=["as stored", "with the change log"])
 def test_a_fetched_backup_is_durable(tmp_path, revision):
+    """`durable_writes` fails unless every change is fsynced, except in `scratch` paths.
+
+    OLD_REPOSITORY is a checked-in folder of backups.  No scheduler listens on the admin port.
+    """
     flags = [
         f"-admin=127.0.0.1:{free_port()}",
         f"-backup-url=file://{OLD_REPOSITORY}",
@@ -128,10 +148,14 @@ def test_a_fetched_backup_is_durable(tmp_path, revision):
 
 
 def test_a_new_configuration_and_its_updated_units_are_durable(tmp_path):
-    """The folder has the only key that decrypts the backups."""
+    """The folder has the only key that decrypts the backups.
+
+    `durable_writes` fails unless its block changes files and fsyncs every change.
+    """
     folder = tmp_path / "etcd-mesos/shop"
     with durable_writes(tmp_path):
         init(folder, *INIT_FLAGS)
+    # Edit a systemd unit, so that the `units` command has a file to rewrite.
     unit = min(folder.glob("*.service"))
     unit.write_text(f"{unit.read_text()}# edited\n")
     with durable_writes(tmp_path):
@@ -139,6 +163,7 @@ def test_a_new_configuration_and_its_updated_units_are_durable(tmp_path):
 
 
 def test_new_keys_and_certificates_are_durable(tmp_path, monkeypatch):
+    """`durable_writes` fails unless its block changes files and fsyncs every change."""
     monkeypatch.chdir(tmp_path)
     for command in ("ca init", "client-cert shop"):
         with durable_writes(tmp_path):

@@ -64,6 +64,7 @@ def test_a_change_log_file_with_any_changed_or_missing_byte_is_rejected(segment,
 
 @given(segments())
 def test_a_segment_under_another_name_or_cluster_is_refused(segment):
+    """The generated segments belong to the cluster "c1".  The extent is what the file name says."""
     moved = evolve(segment.extent, after=segment.extent.after + 1, last=segment.extent.last + 1)
     for cluster_id, extent in (("c2", segment.extent), ("c1", moved)):
         with pytest.raises(BadSegment, match="another segment"):
@@ -71,6 +72,10 @@ def test_a_segment_under_another_name_or_cluster_is_refused(segment):
 
 
 def test_a_change_log_segment_in_format_version_1_can_be_read():
+    """The bytes are a fixed sample of the format, which later versions must still read.
+
+    It has revision 8 at time 2.0, with a put, a delete, and lease 9 with a TTL of 60 s.
+    """
     content = bytes.fromhex(
         "7b22666f726d6174223a20312c2022636c75737465725f6964223a20226331222c202266696c65223a202237"
         "2d382d313030302d323530302e736567222c20227573657273223a205b5b312e302c20332c20747275655d5d"
@@ -88,6 +93,7 @@ def test_a_change_log_segment_in_format_version_1_can_be_read():
     [".1-2-3-4.seg.partial", "2-1-3-4.seg", "1-2-4-3.seg", "01-2-3-4.seg", f"1-2-3-{'9' * 15}.seg"],
 )
 def test_malformed_segment_file_names_are_ignored(file):
+    """A valid name is AFTER-LAST-SINCE-UNTIL.seg: two revisions and two times, each in order."""
     assert Extent.from_file_name(file) is None
 
 
@@ -97,6 +103,7 @@ def extent(after, last):
 
 @given(st.lists(st.tuples(st.integers(1, 30), st.integers(0, 6))), st.integers(1, 30))
 def test_the_change_log_is_restorable_only_up_to_its_first_missing_revision(pieces, revision):
+    """Each piece is a log file with `count` revisions following `after`.  Pieces may overlap."""
     extents = [extent(after, after + count) for after, count in pieces]
     logged = {n for piece in extents for n in range(piece.after + 1, piece.last + 1)}
     expected = revision
@@ -110,6 +117,12 @@ def test_the_change_log_is_restorable_only_up_to_its_first_missing_revision(piec
 
 
 def test_after_a_change_log_gap_the_next_restorable_range_starts_at_a_backup():
+    """`extent(a, b)` is a log file with the revisions after a, up to b.
+
+    Times equal revisions.  The log lacks 31 to 40, so 41 to 49 have no snapshot to start from.  The
+    next backup is at 50.
+    """
+
     def backup(number, revision):
         backup_manifest = backed_up.manifest(backed_up.name_at(number))
         return evolve(backup_manifest, revision=revision, taken_at=float(revision))

@@ -20,6 +20,11 @@ from tests.backups.restore_planning import FakeBackupStore
 
 
 def test_only_the_last_ten_recoveries_keep_the_backups_from_before_them():
+    """Each recovery starts a new generation.
+
+    The current one, 12, and the ten before it are kept.  So only generation 1 loses its regular
+    backup and its backup of a former member.
+    """
     usual = [evolve(backup_aged((20 - n) * DAY, number=n), generation=n) for n in range(1, 13)]
     former = [
         evolve(former_members_backup((20 - n) * DAY, 100 + n, 2), generation=n)
@@ -31,6 +36,7 @@ def test_only_the_last_ten_recoveries_keep_the_backups_from_before_them():
 
 @pytest.mark.parametrize(("count", "ending"), [(3, "3)"), (5, "5), and 2 earlier windows")])
 def test_a_refusal_lists_the_three_newest_windows_and_counts_the_others(count, ending):
+    """A window is a restorable range.  Its text ends in its last revision and a parenthesis."""
     numbers = range(1, count + 1)
     windows = [Window(since=n, until=n, first=n, last=n, cluster_id="c") for n in numbers]
     text = describe_windows(windows)
@@ -40,6 +46,10 @@ def test_a_refusal_lists_the_three_newest_windows_and_counts_the_others(count, e
 
 @pytest.mark.parametrize("count", [48, 49])
 def test_a_refusal_says_so_if_it_describes_only_the_newest_48_backups(count):
+    """The cluster has `count` backups with 100 logged revisions each, after revision 1.
+
+    The requested revision is beyond them, so the refusal describes what can be restored.
+    """
     store = FakeBackupStore()
     store.add_cluster("prod", 1000, count)
     with pytest.raises(NoSuchBackup, match=f"to {100 * count + 1}") as refusal:
@@ -49,6 +59,7 @@ def test_a_refusal_says_so_if_it_describes_only_the_newest_48_backups(count):
 
 @pytest.mark.parametrize("count", [5, 6])
 def test_an_ambiguous_restore_suggests_the_five_newest_clusters(count):
+    """Each cluster belongs to another framework and has one backup.  The request names none."""
     store = FakeBackupStore()
     names = [store.add_cluster(f"c{n}", 1000 + n, owner=f"f{n}")[0].name for n in range(count)]
     with pytest.raises(NoSuchBackup, match="ambiguous") as refusal:

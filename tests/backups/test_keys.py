@@ -22,6 +22,10 @@ def entries(values):
 
 @given(ENTRIES, ENTRIES)
 def test_each_key_is_compared_once_and_in_order(backup, cluster):
+    """Both inputs map a key to a value and a lease.
+
+    `differences` yields None for a matching key.
+    """
     in_backup = {entry.key: entry for entry in entries(backup)}
     in_cluster = {entry.key: entry for entry in entries(cluster)}
     compared = list(differences(entries(backup), entries(cluster)))
@@ -41,6 +45,7 @@ def test_each_key_is_compared_once_and_in_order(backup, cluster):
 
 
 def test_restoring_a_key_does_not_bring_back_its_old_lease():
+    """`lease` is the lease that the restored key gets: its current one, or 0 for none."""
     backed_up = Entry(key=b"k", value=b"old", lease=7)
     existing = Difference(
         in_backup=backed_up, in_cluster=Entry(key=b"k", value=b"new", lease=8, revision=3)
@@ -51,6 +56,7 @@ def test_restoring_a_key_does_not_bring_back_its_old_lease():
 
 
 def test_restoring_a_key_detaches_its_lease_if_it_had_none_in_the_backup():
+    """A leased key matches a backup with any lease, but not one without.  Lease 0 means none."""
     present = Entry(key=b"k", value=b"same", lease=8, revision=3)
     assert not matches_backup(Entry(key=b"k", value=b"same"), present)
     assert matches_backup(Entry(key=b"k", value=b"same", lease=7), present)

@@ -42,6 +42,11 @@ def apply_writes(
 def test_only_lost_writes_are_found_and_no_newer_one_is_overwritten(
     shared: list[Write], lost: list[Write], newer: list[Write]
 ) -> None:
+    """After the `shared` writes, a former member applied `lost`, and the cluster applied `newer`.
+
+    Each write is a key and whether it is a put.  A recovery raised the cluster's revision by 1000.
+    `changed` marks a lost write whose key the cluster has written since.
+    """
     base = 1 + len(shared)
     start = apply_writes({}, shared, 1)
     former, cluster = apply_writes(start, lost, base), apply_writes(start, newer, base + 1000)
@@ -62,7 +67,11 @@ def test_only_lost_writes_are_found_and_no_newer_one_is_overwritten(
 
 
 def test_a_backup_of_a_former_members_data_is_restored_only_if_requested_by_name() -> None:
-    """This holds even if its revision exceeds that of a reseeded cluster without new writes."""
+    """The former member's backup is newer, and has revision 47.
+
+    The reseeded cluster has no writes beyond the old revision 10, but `latest` (`Source()`) still
+    picks its backup.
+    """
     reseeded = evolve(backup_aged(50.0, revision=10**9), generation=2, unchanged_from=10)
     leftover = former_members_backup(1.0, 1, 47)
     assert choose_backup(catalogue_of(reseeded, leftover), Source(), OWN_ORIGIN) == reseeded
@@ -76,6 +85,10 @@ def test_a_backup_of_a_former_members_data_is_restored_only_if_requested_by_name
 
 
 def test_retention_keeps_the_most_complete_backup_of_former_members() -> None:
+    """A former member's backup is kept for a day, and the one with the highest revision for longer.
+
+    The arguments are the age, a number for the name, and the revision.
+    """
     best, young, old = (
         former_members_backup(9 * DAY, 1, 47),
         former_members_backup(DAY - 1, 2, 40),

@@ -29,6 +29,10 @@ MANIFEST = manifest.Manifest(
 
 
 def test_a_backup_name_contains_its_origin_and_time() -> None:
+    """NAME was made for the framework ID "fw" at 20261122T204500Z.
+
+    An origin is a hash of that ID.
+    """
     assert manifest.origin_in(NAME) == manifest.origin_of("fw") != manifest.origin_of("other")
     assert taken_at(NAME) == 1795380300.0
     assert manifest.backup_name_of_file(NAME + ".db", ".db") == NAME
@@ -68,6 +72,10 @@ def test_unknown_manifest_fields_are_ignored() -> None:
     ],
 )
 def test_a_malformed_or_mismatched_manifest_is_refused(stored: bytes) -> None:
+    """MANIFEST is valid for the cluster "demo" and NAME.
+
+    Format 2 would need encryption details.
+    """
     with pytest.raises(manifest.BadManifest):
         manifest.decode(stored, "demo", NAME)
 
@@ -121,6 +129,7 @@ def test_an_invalid_target_url_is_refused_without_showing_secrets(text: str) -> 
 
 
 def test_credentials_that_do_not_match_the_scheme_are_refused() -> None:
+    """S3 takes one KEY:SECRET, file:// takes no secret, and HTTP takes at most two."""
     for url, secrets in [
         ("s3://b", ("planted",)),
         ("s3://b", ("a:planted", "x")),

@@ -20,7 +20,11 @@ def store():
 def test_a_restore_states_the_start_of_a_pause_in_the_log_until_a_revision_arrives(
     store, resumed_at, expected_time
 ):
-    """The first revisions that the next scheduler receives may have been written in the pause."""
+    """The log ends at time 1100 with revision 101, and resumes at `resumed_at`.
+
+    The next revision arrives 1 s later, but may have been written during the pause.  So after a
+    pause, the plan claims only the time at which the pause began.
+    """
     store.add_cluster("prod", 1000)
     store.add_cluster("prod", resumed_at, revision=101)
     plan = store.plan(Moment(time=resumed_at + 0.5))
@@ -29,6 +33,11 @@ def test_a_restore_states_the_start_of_a_pause_in_the_log_until_a_revision_arriv
 
 @pytest.mark.parametrize("at", [None, END, Moment(time=1050), Moment(revision=50)])
 def test_a_restore_uses_another_frameworks_backup_only_on_explicit_request(store, at):
+    """`add_cluster` adds one backup and 100 s of change log.
+
+    The default owner is "prod".  The backup of "staging" is used if it is named, or with
+    `any_owner` while "prod" has none.  `restored` returns the cluster and the revision.
+    """
     [staging] = store.add_cluster("staging", 1010, owner="staging")
     for requester in ({"owner": "prod"}, {"origin": origin_of("prod")}):
         with pytest.raises(NoSuchBackup, match=f"{staging.name} .framework staging"):
@@ -44,6 +53,7 @@ def test_a_restore_uses_another_frameworks_backup_only_on_explicit_request(store
 
 
 def test_the_error_for_an_ambiguous_restore_time_names_the_backup_that_covers_that_time(store):
+    """Three unrelated clusters of the framework "prod" each cover 100 s from their start time."""
     [removed] = store.add_cluster("removed", 1000, uninstalled=True)
     store.add_cluster("second", 2000)
     store.add_cluster("third", 3000)
@@ -76,6 +86,11 @@ LATEST = {
 
 @pytest.mark.parametrize("case", LATEST)
 def test_restoring_latest_picks_the_cluster_with_the_newest_data(store, case):
+    """The first cluster runs from time 1000 to 1200, and the second one starts at `since`.
+
+    It starts empty, or restored from the first at `moment`.  `first` and `second` say, for example,
+    whether each was idle or uninstalled.  `expected` is None if the choice is ambiguous.
+    """
     first, since, moment, second, expected = LATEST[case]
     _, older = store.add_cluster("first", 1000, 2, **first)
     [newer] = store.add_cluster("second", since, source=moment and store.plan(moment), **second)
@@ -88,6 +103,11 @@ def test_restoring_latest_picks_the_cluster_with_the_newest_data(store, case):
 
 @pytest.mark.parametrize("options", [IDLE, UNINSTALLED])
 def test_an_uninstalled_cluster_stays_ruled_out_when_its_successor_is_restored(store, options):
+    """ "third" was restored from the end of "second", so it continues that cluster.
+
+    The unrelated, uninstalled "first" must not make the choice ambiguous.  The numbers are start
+    times.
+    """
     store.add_cluster("first", 1000, **UNINSTALLED)
     store.add_cluster("second", 2000)
     store.add_cluster("third", 3000, source=store.plan(END), **options)
@@ -99,6 +119,10 @@ def test_an_uninstalled_cluster_stays_ruled_out_when_its_successor_is_restored(s
 def test_restoring_an_early_point_in_time_does_not_prevent_restoring_a_later_one(
     store, options, origin
 ):
+    """ "first" writes one revision per second from time 1000 to 1200, so 1150 is revision 151.
+
+    "try" was restored from its revision 5.
+    """
     store.add_cluster("first", 1000, 2, **UNINSTALLED)
     store.add_cluster("try", 2000, source=store.plan(EARLY), **options)
     for moment in (Moment(time=1150), Moment(revision=151)):
@@ -106,6 +130,10 @@ def test_restoring_an_early_point_in_time_does_not_prevent_restoring_a_later_one
 
 
 def test_a_cloned_cluster_is_not_restored_with_writes_that_its_source_made_later(store):
+    """ "copy" was restored at time 1010 from revision 5 of "source", which ran on until 1500.
+
+    Only "source" has time 1450 and revision 451, so the error suggests its last backup.
+    """
     *_, last = store.add_cluster("source", 1000, 5)
     store.add_cluster("copy", 1010, source=store.plan(EARLY))
     for moment in (Moment(time=1450), Moment(revision=451)):
@@ -114,6 +142,11 @@ def test_a_cloned_cluster_is_not_restored_with_writes_that_its_source_made_later
 
 
 def test_a_restore_replays_the_whole_change_log_even_if_later_snapshots_are_missing(store):
+    """From time 1000, the cluster writes one revision per second, with a backup every 100 s.
+
+    Only the first of six backups remains, but the log still reaches revision 601.  A broken newer
+    manifest must be skipped explicitly, with `refused`.
+    """
     _, *lost = store.add_cluster("prod", 1000, 6)
     del store.backups[1:]
     assert store.restored() == ("prod", 601)
@@ -124,6 +157,7 @@ def test_a_restore_replays_the_whole_change_log_even_if_later_snapshots_are_miss
         store.plan()
     assert store.restored(refused=(lost[-1].name,)) == ("prod", 601)
 
+    # Even without any backup, the cluster's log is found among those of another cluster.
     store.add_cluster("staging", 1000, 9, owner="staging")
     store.backups.clear()
     assert store.repository().log_of_cluster("prod").last_reachable_revision(450) == 601
@@ -131,6 +165,12 @@ def test_a_restore_replays_the_whole_change_log_even_if_later_snapshots_are_miss
 
 @pytest.mark.parametrize("busy", [True, False])
 def test_planning_a_restore_needs_no_more_storage_listings_as_backups_accumulate(busy):
+    """From time 1000, the cluster takes `count` backups, one every 100 s.
+
+    If `busy`, it writes one revision per second.  Several restores and a read of the last minute's
+    changes list as few folders with 1,440 backups as with 48.
+    """
+
     def listings_needed(count):
         store, end = FakeBackupStore(), 1000 + 100 * count
         store.add_cluster("prod", 1000, count, busy=busy)
@@ -148,6 +188,10 @@ def test_planning_a_restore_needs_no_more_storage_listings_as_backups_accumulate
 
 
 def test_a_restore_time_made_ambiguous_by_a_clock_change_is_refused_across_many_backups(store):
+    """The cluster writes one revision per second from time 1000 to 5000, up to revision 4001.
+
+    Its clock then goes back to 2001.  So 3050 occurs twice, but 5551 only once, 3,550 s later.
+    """
     store.add_cluster("prod", 1000, 40)
     store.add_cluster("prod", 2001, 40, revision=4001)
     with pytest.raises(NoSuchBackup, match="clock was changed"):
@@ -156,7 +200,11 @@ def test_a_restore_time_made_ambiguous_by_a_clock_change_is_refused_across_many_
 
 
 def test_the_change_log_continues_a_survivors_backup_but_not_a_former_members(store):
-    """A former member may have other writes under the same revisions."""
+    """A former member may have other writes under the same revisions.
+
+    The log reaches revision 101, and the extra backup has 50.  `survivor` marks a backup taken
+    without quorum, and `leftover` one from a former member.
+    """
     [regular] = store.add_cluster("prod", 1000)
     backup = evolve(regular, name=regular.name.replace("-e1", "-e2"), taken_at=1050, revision=50)
     store.backups.append(evolve(backup, survivor=True))
@@ -166,6 +214,11 @@ def test_the_change_log_continues_a_survivors_backup_but_not_a_former_members(st
 
 
 def test_a_restore_time_is_ambiguous_once_a_cluster_and_its_clone_have_diverged(store):
+    """ "source" writes one revision per second from time 1000 to 1300.
+
+    "copy" was restored from its revision 5, and runs from 1150 to 1350.  Both share revision 4, but
+    differ at time 1250.
+    """
     store.add_cluster("source", 1000, 3)
     store.add_cluster("copy", 1150, 2, source=store.plan(EARLY))
     assert store.restored(Moment(time=1003), owner="prod") == ("source", 4)
@@ -175,7 +228,11 @@ def test_a_restore_time_is_ambiguous_once_a_cluster_and_its_clone_have_diverged(
 
 @pytest.mark.parametrize(("restored_at", "running"), [(1150, ["source"]), (2000, [])])
 def test_a_cluster_that_took_backups_after_it_was_cloned_has_not_ended(store, restored_at, running):
-    """A timeline that has not ended keeps a scheduler from bootstrapping an empty cluster."""
+    """A timeline that has not ended keeps a scheduler from bootstrapping an empty cluster.
+
+    "source" takes backups at times 1000, 1100 and 1200.  A restore after the last one counts as its
+    end.
+    """
     store.add_cluster("source", 1000, 3)
     store.add_cluster("copy", restored_at, source=store.plan(EARLY), **UNINSTALLED)
     timelines = open_timelines(store.repository().catalogue, "prod")

@@ -29,7 +29,10 @@ def test_backups_beyond_the_count_expire_oldest_first() -> None:
 
 
 def test_the_last_backup_before_a_reseed_is_kept() -> None:
-    """That backup may have writes that the new cluster lacks."""
+    """That backup may have writes that the new cluster lacks.
+
+    A reseed starts a new generation, and each generation keeps its newest backup.
+    """
     old = [backup_aged(DAY * (9 - n), number=n, revision=10 + n) for n in range(2)]
     new = [evolve(backup_aged(DAY * (5 - n), number=n + 2), generation=2) for n in range(2)]
     assert expired_backup_names(catalogue_of(*old, *new), Keep(count=1), OWN_ORIGIN) == (
@@ -39,12 +42,18 @@ def test_the_last_backup_before_a_reseed_is_kept() -> None:
 
 
 def test_an_age_limit_keeps_the_backup_that_covers_the_start_of_the_period() -> None:
+    """The backups are 1 to 5 days old.  Restoring the moment 84 h ago needs the one of 4 days."""
     backups = [backup_aged(DAY * (n + 1), number=n) for n in range(5)]
     assert kept_by("84h", *backups) == backups[:4]
     assert kept_by("3d", *backups) == backups[:4]  # a snapshot is newer than its date
 
 
 def test_a_backup_is_kept_if_either_the_count_or_the_age_requires_it() -> None:
+    """The backups are 1 to 5 days old.
+
+    `kept_by` takes a -backup-keep value: a count and an age.  Restoring the moment 60 h ago needs
+    the backup of 3 days.
+    """
     backups = [backup_aged(DAY * (n + 1), number=n) for n in range(5)]
     assert kept_by("1,60h", *backups) == backups[:3]
     assert kept_by("4,1d", *backups) == backups[:4]
@@ -52,6 +61,10 @@ def test_a_backup_is_kept_if_either_the_count_or_the_age_requires_it() -> None:
 
 @pytest.mark.parametrize("spacing", [INTERVAL, 10 * INTERVAL])
 def test_unscheduled_backups_do_not_make_scheduled_ones_expire_early(spacing: float) -> None:
+    """Four extra backups in the last two minutes do not use up the count of 48.
+
+    `backup_aged` takes an age in seconds, so only the oldest of the 49 scheduled backups expires.
+    """
     scheduled = [backup_aged(120 + n * spacing, number=n) for n in range(49)]
     extra = [backup_aged(n * 30, number=100 + n) for n in range(4)]
     expired = expired_backup_names(
@@ -61,6 +74,10 @@ def test_unscheduled_backups_do_not_make_scheduled_ones_expire_early(spacing: fl
 
 
 def test_extra_backups_do_not_shorten_the_retention_period() -> None:
+    """A count of 48 promises the period that 48 scheduled backups span, which is 47 intervals.
+
+    With four backups per interval, that keeps the backups 0 to 47 * 4.
+    """
     backups = [backup_aged(n * INTERVAL / 4, number=n) for n in range(190)]
     expired = expired_backup_names(
         catalogue_of(*backups), Keep(count=48), OWN_ORIGIN, interval=INTERVAL
@@ -73,6 +90,10 @@ def test_extra_backups_do_not_shorten_the_retention_period() -> None:
 def test_an_older_backup_is_kept_if_the_first_one_of_the_retention_period_is_unusable(
     keep: Keep, fault: str
 ) -> None:
+    """The backups are 1 to 5 days old, and both rules need the one of 3 days, which is bad.
+
+    So the one of 4 days is kept too, and only the oldest expires.
+    """
     backups = [backup_aged(DAY * (n + 1), number=n) for n in range(5)]
     bad = backups.pop(2)
     failed = Drill(backup=bad.name, at=NOW, seconds=1.0, failure="is damaged")
@@ -88,6 +109,10 @@ def test_an_older_backup_is_kept_if_the_first_one_of_the_retention_period_is_unu
 
 
 def test_an_old_unfinished_upload_expires_once_a_newer_backup_exists() -> None:
+    """To expire, an upload must exceed MIN_AGE_SECONDS and predate every needed backup.
+
+    The later cases have only an older backup, no backup at all, and an upload that is too young.
+    """
     upload = make_backup_name("20261122T204500Z", OWN_ORIGIN, 9, 9)
     old = ((upload, NOW - 2 * MIN_AGE_SECONDS),)
     assert expired_backup_names(
@@ -121,6 +146,11 @@ def test_an_unfinished_upload_of_another_framework_never_expires() -> None:
 
 
 def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup() -> None:
+    """`lost` has no manifest, so it is listed as unfinished.
+
+    Its folder has the log from the time when `following` was being taken, so it stays as long as
+    that backup does.
+    """
     newest, following, lost = (backup_aged(DAY * (n + 1), number=n) for n in range(3))
     listed = catalogue_of(newest, following, unfinished=((lost.name, lost.taken_at),))
     assert expired_backup_names(listed, Keep(count=2), OWN_ORIGIN) == ()
@@ -128,7 +158,10 @@ def test_the_change_log_of_a_lost_backup_expires_together_with_the_next_backup()
 
 
 def test_retention_keeps_the_last_backup_before_quorum_loss() -> None:
-    """A survivor's backup may lack writes that the earlier backup has."""
+    """A survivor's backup may lack writes that the earlier backup has.
+
+    A survivor's backup is taken without quorum.  Only the oldest regular backup expires here.
+    """
     regular = backup_aged(DAY * 2, number=1)
     survivors = [backup_aged(DAY, number=n, revision=2, survivor=True) for n in (2, 3)]
     expired = expired_backup_names(
@@ -154,6 +187,11 @@ KEEPS = st.builds(
 def test_newest_recent_and_foreign_backups_never_expire(
     ages: list[float], others: list[float], keep: Keep
 ) -> None:
+    """`ages` are this framework's backups, and `others` another's.
+
+    Nothing that is younger than MIN_AGE_SECONDS, or within the count or the age of `keep`, may
+    expire.
+    """
     own = [backup_aged(age, number=n) for n, age in enumerate(ages)]
     foreign = [backup_aged(age, OTHER_ORIGIN, n) for n, age in enumerate(others)]
     expired = set(expired_backup_names(catalogue_of(*own, *foreign), keep, OWN_ORIGIN))
@@ -181,7 +219,10 @@ def test_the_highest_revisions_are_kept_regardless_of_their_timestamps(
 
 
 def test_a_clock_that_was_behind_expires_no_backup_early() -> None:
-    """A backup taken after another counts as newer, regardless of its timestamp."""
+    """A backup taken after another counts as newer, regardless of its timestamp.
+
+    `behind` is dated 9 days ago, but its revision puts it after a backup that is only 2 days old.
+    """
     before, behind, after = (
         backup_aged(age, number=n, revision=n + 1) for n, age in enumerate((2 * DAY, 9 * DAY, DAY))
     )
@@ -192,7 +233,11 @@ def test_a_clock_that_was_behind_expires_no_backup_early() -> None:
 
 
 def test_a_clock_that_is_ahead_expires_no_backup_early() -> None:
-    """Otherwise the first scheduler on such a host would delete all but the newest backup."""
+    """Otherwise the first scheduler on such a host would delete all but the newest backup.
+
+    The 48 hourly backups seem 400 days old, but a gap counts as at most 2 h (the last argument).
+    So their ages are 2 to 49 h, and a limit of one day keeps the newest 24.
+    """
     backups = [
         backup_aged(DAY * 400 + n * MIN_AGE_SECONDS, number=99 - n, revision=99 - n)
         for n in range(48)
@@ -221,6 +266,7 @@ def kept_by(keep: str, *backups: Manifest) -> list[Manifest]:
 
 
 def test_weekly_retention_keeps_the_last_backup_of_each_monday_to_sunday_week_in_utc() -> None:
+    """The dates are a Saturday, a Sunday, a Monday and a Tuesday."""
     moments = ("2026-11-07 12:00", "2026-11-08 23:59", "2026-11-09 00:00", "2026-11-10 12:00")
     _, sunday, _, tuesday = backups = [
         backup_taken_on(moment, n + 2) for n, moment in enumerate(moments)
@@ -248,6 +294,7 @@ def test_daily_retention_prefers_a_normal_backup_to_one_taken_after_quorum_loss(
 
 
 def test_backups_dated_in_the_future_do_not_count_towards_daily_retention() -> None:
+    """Today is in November 2026.  The two backups of 2031 stay, without using up the two days."""
     days = ("2026-11-01", "2026-11-02", "2031-01-01", "2031-01-02")
     backups = [backup_taken_on(day, n + 2) for n, day in enumerate(days)]
     assert kept_by("daily=2", *backups) == backups
@@ -271,7 +318,11 @@ GAPS = st.sampled_from((600.0, 1800.0, 3600.0, 5 * 3600.0, DAY, 9 * DAY)) | st.f
 def test_pruning_after_every_backup_leaves_exactly_what_the_rules_keep(
     gaps: list[float], keep: Keep
 ) -> None:
-    """No run deletes a backup that a tier needs later, and nothing else piles up."""
+    """No run deletes a backup that a tier needs later, and nothing else piles up.
+
+    `gaps` are the seconds between backups.  An age limit also keeps the newest backup that is at
+    least 60 s beyond it, from which the start of the period is restored.
+    """
     now, history, stored = NOW, [], []
     for number, gap in enumerate(gaps, start=2):
         now += round(gap)
@@ -308,7 +359,11 @@ KINDS = st.sampled_from(("", "", "survivor", "before_restore", "failed"))
 def test_retention_by_period_keeps_at_least_the_backups_that_retention_by_count_keeps(
     steps: list[tuple[float, str]], keep: Keep, interval: float
 ) -> None:
-    """Earlier versions counted files, and an upgrade must not delete what they kept."""
+    """Earlier versions counted files, and an upgrade must not delete what they kept.
+
+    Each step is the gap to the next newer backup, and a kind of backup.  The final set is what
+    those versions kept, by count, age and tier.
+    """
     age, history, drills = 0, [], {}
     for number, (gap, kind) in enumerate(steps):
         age += round(gap)
@@ -363,7 +418,11 @@ def test_invalid_retention_rules_are_refused(text: str) -> None:
 
 
 def test_the_newest_backups_that_passed_a_test_restore_do_not_expire() -> None:
-    """Retention keeps the newest backup of three kinds: passed, hash compared, not failed."""
+    """Retention keeps the newest backup of three kinds: passed, hash compared, not failed.
+
+    The backups are newest first.  0 is the newest, 1 the newest that has not failed, 2 the newest
+    that passed, and 4 the newest whose hash was compared.
+    """
     backups = [backup_aged(DAY * (n + 1), number=n) for n in range(6)]
     results = {
         0: {"failure": "is damaged"},
@@ -386,6 +445,7 @@ def test_the_newest_backups_that_passed_a_test_restore_do_not_expire() -> None:
 def test_retention_keeps_the_backup_that_is_being_restored(
     keep: Keep,
 ) -> None:
+    """A restore first takes a backup (`before_restore`), which must not count towards `keep`."""
     older, source = backup_aged(3 * DAY, number=1), backup_aged(2 * DAY, number=2)
     before = evolve(backup_aged(0.0, number=3), before_restore=True)
     assert expired_backup_names(catalogue_of(before, source, older), keep, OWN_ORIGIN) == (

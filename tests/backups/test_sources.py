@@ -38,6 +38,10 @@ NAME = make_backup_name("20261122T204500Z", OWN_ORIGIN, 1, 4)
     ],
 )
 def test_valid_restore_sources_are_parsed(text: str, target: str, source: Source) -> None:
+    """`target` is the -backup-url of the cluster "demo", and `Source()` means its latest backup.
+
+    A URL within the cluster's own folder is reduced to the backup's name.
+    """
     assert Source.parse(text, target, "demo") == source
 
 
@@ -86,6 +90,7 @@ def catalogue(*backups: Manifest, broken: tuple[str, ...] = ()) -> Catalogue:
 
 
 def test_restoring_latest_picks_the_newest_backup_of_the_requested_framework() -> None:
+    """`Source()` means latest.  The last argument identifies the framework, and "" means any."""
     own, foreign = backup_at_minute(1), backup_at_minute(2, OTHER_ORIGIN)
     assert choose_backup(catalogue(own, foreign), Source(), "") == foreign
     assert choose_backup(catalogue(own, foreign), Source(), OWN_ORIGIN) == own
@@ -111,7 +116,11 @@ def test_restoring_latest_ranks_backups_by_cluster_generation_and_revision_not_b
 
 
 def test_restoring_latest_skips_a_newer_backup_of_a_cluster_that_no_client_wrote_to() -> None:
-    """Such a cluster was started empty by mistake, or reseeded from an older copy."""
+    """Such a cluster was started empty by mistake, or reseeded from an older copy.
+
+    Revision 1 means empty.  `unchanged_from` is the old revision that a reseeded cluster still has,
+    despite its bump of 10**9.  That backup wins only if this exceeds the 51 of `good`.
+    """
     good, empty = backup_at_minute(1, revision=51), backup_at_minute(2, OTHER_ORIGIN, revision=1)
     assert choose_backup(catalogue(good, empty), Source(), "") == good
     reseeded = evolve(backup_at_minute(3, revision=10**9 + 51, generation=2), unchanged_from=7)
@@ -131,6 +140,7 @@ def test_a_backup_with_a_broken_manifest_is_skipped_only_if_a_newer_backup_exist
 
 
 def test_backups_known_to_be_damaged_are_skipped() -> None:
+    """The last argument names the backups to skip.  `Source()` means the latest backup."""
     older, newer = backup_at_minute(1), backup_at_minute(2)
     assert choose_backup(catalogue(newer, older), Source(), OWN_ORIGIN, (newer.name,)) == older
     with pytest.raises(NoSuchBackup, match=older.name):
@@ -138,7 +148,10 @@ def test_backups_known_to_be_damaged_are_skipped() -> None:
 
 
 def test_restoring_latest_raises_an_error_if_the_newest_manifest_is_broken() -> None:
-    """Otherwise the operator would not learn that a newer backup existed."""
+    """Otherwise the operator would not learn that a newer backup existed.
+
+    The older backup is chosen only if the broken one is skipped (the last argument), or by name.
+    """
     older, newer = backup_at_minute(1), backup_at_minute(2)
     listed = catalogue(older, broken=(newer.name,))
     with pytest.raises(DamagedBackup) as caught:
@@ -149,7 +162,10 @@ def test_restoring_latest_raises_an_error_if_the_newest_manifest_is_broken() -> 
 
 
 def test_a_restore_prefers_the_backup_with_the_highest_revision() -> None:
-    """The survivor may have been lagging when the majority died."""
+    """A survivor's backup is taken after quorum loss.
+
+    It is newer, but its member may have lagged.
+    """
     regular, from_survivor = (
         backup_at_minute(1, revision=5),
         evolve(backup_at_minute(2, revision=7), survivor=True),
@@ -168,6 +184,10 @@ def test_restoring_latest_fails_with_a_reason_if_the_framework_has_no_backup() -
 
 
 def test_restoring_latest_over_a_live_cluster_skips_the_automatic_pre_restore_backup() -> None:
+    """A restore first backs up the current data (`before_restore`), which has the mistake to undo.
+
+    For a running cluster, that backup is chosen only by name, or if there is no other.
+    """
     good, before = (
         backup_at_minute(1, revision=5),
         evolve(backup_at_minute(2, revision=6), before_restore=True),

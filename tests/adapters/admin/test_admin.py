@@ -56,7 +56,10 @@ def serve_admin_app(app: Starlette) -> Iterator[Scheduler]:
 
 @pytest.mark.parametrize("path", [*EVENT_TYPE_BY_PATH, "/reseed", "/stats", "/"])
 def test_a_standby_rejects_posts_with_409_and_names_the_active_scheduler(path: str) -> None:
-    """A tool can then retry at the active scheduler.  This also holds without a token."""
+    """A tool can then retry at the active scheduler.  This also holds without a token.
+
+    HOLDER is the name and address of the active scheduler, as the standby knows them.
+    """
     with scheduler(standby=True) as standby:
         for headers in ({}, BEARER):
             status, message = standby.http_request("POST", path, CLUSTER_BODY, headers)
@@ -64,6 +67,7 @@ def test_a_standby_rejects_posts_with_409_and_names_the_active_scheduler(path: s
 
 
 def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None:
+    """The standby knows only that the scheduler on node-2 is active."""
     with scheduler(standby=True) as standby:
         assert standby.http_request("GET", "/livez")[0] == 200
         status, body = standby.http_request("GET", "/stats")
@@ -74,6 +78,10 @@ def test_a_standby_is_live_and_reports_its_role_but_not_cluster_health() -> None
 
 
 def test_livez_responds_while_all_handler_threads_are_busy() -> None:
+    """Every request that reads the scheduler's state blocks in `snapshot` until the test ends.
+
+    There are enough such requests to occupy the whole thread pool.
+    """
     model, released, handler_started = (
         make.CONTROLLER.start(make.settings()),
         threading.Event(),
@@ -100,7 +108,10 @@ def test_livez_responds_while_all_handler_threads_are_busy() -> None:
 
 
 def test_livez_fails_when_the_scheduler_is_stuck() -> None:
-    """The admin port still responds, because it has its own threads."""
+    """The admin port has its own threads, so it responds while the scheduler's loop is stuck.
+
+    `busy_seconds` is how long that loop has been busy: 59 s is tolerated, and 75 s is not.
+    """
     model, busy_seconds = make.CONTROLLER.start(make.settings()), [59.0]
     operator = Operator(lambda _: None)
     app = admin_app(
@@ -121,7 +132,11 @@ def test_livez_fails_when_the_scheduler_is_stuck() -> None:
 
 
 def test_endpoints_tolerate_a_restore_path_that_is_not_utf8() -> None:
-    """A file name is arbitrary bytes, for example in Latin-1."""
+    """A file name is arbitrary bytes, for example in Latin-1.
+
+    The path is in a completed restore, a failed restore and an event.  Responses show U+FFFD for
+    the invalid byte.
+    """
     path = b"/srv/caf\xe9.db".decode("utf-8", "surrogateescape")
     completed = CompletedRestore(
         generation=2,
@@ -184,7 +199,10 @@ def test_command_paths_reject_get_with_405_despite_a_token(active: Scheduler, pa
 def test_a_reseed_dry_run_needs_no_token_and_says_why_a_reseed_would_be_refused(
     active: Scheduler,
 ) -> None:
-    """The result has fields for programs and lines for people."""
+    """The scheduler has no Mesos master, so it stays in the phase `recovering` and cannot reseed.
+
+    The result has fields for programs and lines for people.
+    """
     status, body = active.http_request("GET", "/reseed/dry-run?member=etcd-1")
     dry_run = json.loads(body)
     assert status == 200
@@ -221,7 +239,11 @@ def test_a_command_without_a_valid_token_gets_401(
 
 
 def test_each_command_is_recorded_with_the_name_of_its_token(active: Scheduler) -> None:
-    """The client may send `name:token`, as in the token file."""
+    """The client may send `name:token`, as in the token file.
+
+    TOKEN is alice's.  This scheduler refuses every backup, but records the request as an event of
+    the kind "order".
+    """
     for name, token in (("bob", TOKENS["bob"]), ("bob", f"bob:{TOKENS['bob']}"), ("alice", TOKEN)):
         active.http_request("POST", "/backup", "", {"Authorization": f"Bearer {token}"})
         events = json.loads(active.http_request("GET", "/v1/events")[1])["events"]
@@ -278,6 +300,7 @@ def test_an_oversized_body_gets_413(active: Scheduler) -> None:
 def test_a_refused_command_gets_409_an_accepted_one_gets_202_and_both_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
+    """The scheduler manages the cluster "c", which CLUSTER_BODY names."""
     with scheduler() as active, caplog.at_level(logging.WARNING, "etcdmesos.admin"):
         wrong_cluster = json.dumps({"cluster": "another"})
         assert active.http_request("POST", "/uninstall", wrong_cluster, BEARER) == (
@@ -307,6 +330,10 @@ def test_a_password_in_the_address_of_a_backup_is_not_logged(
 
 
 def test_shutdown_leaves_a_pending_request_unknown_and_refuses_new_ones() -> None:
+    """The Operator is closed just after it posts the first request, so that gets no answer.
+
+    The second request is refused without being posted.
+    """
     events: list[Event] = []
 
     def post(event: Event) -> None:
@@ -322,6 +349,7 @@ def test_shutdown_leaves_a_pending_request_unknown_and_refuses_new_ones() -> Non
 
 
 def test_replying_to_an_admin_request_that_is_no_longer_waiting_is_not_an_error() -> None:
+    """No client waits for the answer to request 7, but the command still completes."""
     events: list[Event] = []
     answer = AnswerOperator(number=7, accepted=True, text="x")
     Operator(events.append).submit(answer)
@@ -337,7 +365,7 @@ def test_an_admin_request_that_sets_its_own_request_number_is_rejected() -> None
 
 
 def test_events_after_an_id_are_returned_oldest_first() -> None:
-    """A standby has its own events."""
+    """Even a standby logs events, such as which scheduler is active (HOLDER).  IDs start at 1."""
     with scheduler(standby=True) as standby:
         events = json.loads(standby.http_request("GET", "/events")[1])
         leadership = next(entry for entry in events if entry["kind"] == "leadership")

@@ -20,6 +20,10 @@ pytestmark = pytest.mark.real
 
 
 def test_every_alert_has_a_severity_an_action_and_a_grouping_by_job() -> None:
+    """ALERT_RULES are the alerts in docs/alerts.yaml.
+
+    Those about one proxy also keep `instance`.
+    """
     for rule in ALERT_RULES:
         assert rule["labels"]["severity"] in ("page", "ticket")
         assert rule["annotations"].keys() == {"summary", "action", "runbook_url"}

@@ -154,7 +154,11 @@ def window(tmp_path_factory):
 
 @pytest.mark.ci
 def test_only_the_dashboards_own_assets_are_served():
-    """The page needs no other host."""
+    """The page needs no other host.
+
+    The part of the HTML before its first script has no http:// URL.  Files that are not assets,
+    such as Python source, get 404.
+    """
     with serve_dashboard("given healthy") as dashboard:
         status, html = dashboard.get("/")
         assert (status, "http://" in html.split("<script type=")[0]) == (200, False)
@@ -167,6 +171,7 @@ def test_only_the_dashboards_own_assets_are_served():
 @pytest.mark.ci
 def test_the_page_shows_the_essential_status_without_javascript():
     """This helps in a terminal browser.  Text from events is escaped."""
+    # In this story, the task of etcd-2 fails in a healthy cluster of three.
     stats = report.stats(*Dashboard("given healthy\nfailed etcd-2").snapshot)
     text = "</noscript><script>alert(1)</script>"
     event = {"time": "2026-12-21T03:00:00.000+00:00", "kind": "end", "text": text}
@@ -185,24 +190,33 @@ def test_the_page_shows_the_essential_status_without_javascript():
     [
         ("given healthy", "good", "Tolerates 1 failure"),
         ("given healthy\nfailed etcd-2", "warning", "Tolerates no failure"),
+        # Two of the three members are unreachable.
         (NO_QUORUM, "bad", "no quorum"),
         ("given healthy\nfailed etcd-2 etcd-3", "bad", "Clients cannot write"),
         ("given healthy\nreplace etcd-2", "good", "Next: "),
+        # An operator has closed the cluster for writes.
         (CLOSED, "planned", "read-only"),
         ("given healthy\nfailed etcd-1 etcd-2 etcd-3", "bad", "all members are dead"),
         (
+            # All members respond to probes, and etcd-1 has raised a NOSPACE alarm.
             "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3",
             "bad",
             "Clients cannot write: etcd has raised NOSPACE",
         ),
         ("given healthy\nunreachable etcd-2\ntick 5", "good", "Mesos cannot reach its agent"),
+        # The scheduler has subscribed to Mesos, but has launched nothing.
         ("given connected", "planned", "Waiting for offers"),
+        # The scheduler has just started, and has not loaded its record.
         ("start", "unknown", "Waiting for the record"),
+        # The tasks have started, but no member has responded to a probe.
         (f"{NOT_PROBED_YET}\nrunning etcd-1", "unknown", "Cannot test writes"),
     ],
 )
 def test_the_page_shows_the_urgency_and_summary_of_each_state(window, story, urgency, summary):
-    """The colour follows the verdict, so planned work is green."""
+    """Each story is a script of events that brings the scheduler into one state.
+
+    `urgency` selects the page's colour.  It follows the verdict, so planned work is no warning.
+    """
     with open_dashboard(window, story):
         assert window.wait("document.documentElement.dataset.state") == urgency
         window.wait("document.body.innerText.includes(arguments[0])", summary)
@@ -215,6 +229,7 @@ def test_the_page_updates_without_a_reload(window):
     """If the scheduler stops answering, the page keeps the last status and shows its age."""
     with serve_dashboard("given healthy") as dashboard:
         window.open(dashboard.url)
+        # A reload would clear this variable.
         window.run("window.same = true")
         dashboard.play("given healthy\nfailed etcd-2")
         dashboard.events.add(HistoryEntry(kind=HistoryKind.END, text="etcd-2 ended"), 0.0)
@@ -230,6 +245,10 @@ def test_the_page_updates_without_a_reload(window):
 
 @needs_browser
 def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
+    """In NO_QUORUM, two of three members are unreachable, and the reseed is over 3 min away.
+
+    The story's clock is shifted to the present, so that the page counts down in real time.
+    """
     with open_dashboard(window, NO_QUORUM, prepare=Dashboard.move_to_the_present):
         countdown = "document.querySelector('.countdown')?.innerText"
         first = window.wait(countdown)
@@ -240,6 +259,11 @@ def test_the_page_counts_down_to_the_automatic_reseed_after_quorum_loss(window):
 
 @needs_browser
 def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
+    """In NO_QUORUM, two of three members are unreachable.
+
+    The page offers the remedies that the `status` command prints.  It shows the dangerous
+    MARK_AGENT_GONE calls, one per agent, only on request, and they fit a 320 px screen.
+    """
     with open_dashboard(window, NO_QUORUM, width=320):
         window.wait("document.querySelector('.headline button')")
         assert window.texts(".headline button") == [
@@ -257,6 +281,7 @@ def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
 
 @needs_browser
 def test_cancel_restore_needs_a_restore_and_defragment_counts_as_dangerous(window):
+    """The button "Cancel restore" appears only while a restore is in progress."""
     with open_dashboard(window, "given healthy") as dashboard:
         window.click(".dangerous summary")
         assert "Defragment" in window.texts(".dangerous button")
@@ -273,6 +298,10 @@ HAS_GREEN_ELEMENT = """return [...document.querySelectorAll("main *")].some((ele
 
 @needs_browser
 def test_the_dashboard_shows_a_warning_until_possible_data_loss_is_acknowledged(window):
+    """The cluster was reseeded from one survivor, which may have lost writes.
+
+    It is then resized to that one member, so that it is healthy and only this warning remains.
+    """
     with open_dashboard(window, f"{RESEEDED}\nresize 1\ntick 3"):
         window.wait(CONTAINS_TEXT.format("loss"), "Possible data loss")
         assert "Healthy" in window.texts(".verdict")[0]
@@ -286,6 +315,10 @@ def test_the_dashboard_shows_a_warning_until_possible_data_loss_is_acknowledged(
 
 @needs_browser
 def test_the_page_lists_standby_schedulers_and_asks_to_confirm_disabled_backups(window):
+    """The active scheduler was restarted without its former -backup-url=s3://bucket/etcd.
+
+    The standby on node2 has -backup-url=s3://b.
+    """
     with open_dashboard(window, RESTARTED_WITHOUT_BACKUPS):
         window.wait(CONTAINS_TEXT.format("schedulers"), "Standby: node2 (a:1), version 1")
         assert window.texts("#schedulers li") == ["Has -backup-url=s3://b (active: not set)."]
@@ -330,8 +363,13 @@ def timeline_bars(window, lane):
 
 @needs_browser
 def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
+    """`add_outage` records 95 s of health, 325 s of downtime, 10 s at risk, and health again.
+
+    The scheduler noticed the outage 85 s late, but the bar has its full length.
+    """
     with open_dashboard(window, "given healthy", prepare=add_outage):
         past = [("Healthy", "1 min 35 s"), ("DOWN", "5 min 25 s"), ("At risk", "10 s")]
+        # The last bar is the current state, whose length still grows.
         assert timeline_bars(window, "availability")[:-1] == past
         assert window.texts(".availability .warning text") == []  # its label would be cut
         window.hover(".availability .bad")
@@ -343,6 +381,11 @@ def test_the_timeline_shows_an_outage_from_when_clients_were_affected(window):
 def test_a_scheduler_failover_does_not_reset_how_long_the_cluster_is_shown_as_healthy(
     window, before, duration
 ):
+    """The duration counts from the first of the consecutive "healthy" verdicts.
+
+    The numbers are seconds ago, so the first two verdicts are about 2 h and 1 h old.
+    """
+
     def fail_over(dashboard):
         dashboard.move_to_the_present()
         dashboard.add_availability_change(7210, before)
@@ -355,7 +398,10 @@ def test_a_scheduler_failover_does_not_reset_how_long_the_cluster_is_shown_as_he
 
 @needs_browser
 def test_the_leaders_bar_on_the_timeline_ends_when_no_leader_is_known(window):
-    """The bar does not start again when the cluster recovers."""
+    """In `add_outage`, etcd-1 leads for 100 s, then no member leads, and later etcd-3 does.
+
+    The bar of etcd-1 does not start again when the cluster recovers.
+    """
     with open_dashboard(window, "given healthy", prepare=add_outage):
         first, second = timeline_bars(window, "leader")
         assert (first, second[0]) == (("etcd-1", "1 min 40 s"), "etcd-3")
@@ -363,6 +409,11 @@ def test_the_leaders_bar_on_the_timeline_ends_when_no_leader_is_known(window):
 
 @needs_browser
 def test_the_timeline_shows_events_recorded_by_older_scheduler_versions(window):
+    """Older versions recorded no availability, so the page derives it from phases and quorum.
+
+    The numbers are seconds ago.  The quorum loss at 50 starts DOWN and ends the leader's bar.
+    """
+
     def add_old_events(dashboard):
         dashboard.add_event(100, "phase", phase="healthy", serving=True)
         dashboard.add_event(90, "leader", member="etcd-1")
@@ -380,6 +431,7 @@ def test_the_timeline_shows_events_recorded_by_older_scheduler_versions(window):
 
 @needs_browser
 def test_the_state_diagram_highlights_the_schedulers_current_phase(window):
+    """After the task of etcd-2 fails, the scheduler replaces it in the phase `reconfiguring`."""
     with open_dashboard(window, "given healthy\nfailed etcd-2"):
         window.wait("document.querySelector('#statechart summary')")
         window.run("document.querySelector('#statechart summary').click()")
@@ -389,7 +441,11 @@ def test_the_state_diagram_highlights_the_schedulers_current_phase(window):
 
 @needs_browser
 def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
-    """A violation of the Content-Security-Policy would be an error in the console."""
+    """`add_outage` records 40 writes/s, then a gap without data, and then 12 writes/s.
+
+    Commits take 4.2 ms, and the database has 20 KiB.  `hover` and `drag` take fractions of the
+    graph's width.  With the pointer elsewhere, the legend shows the newest values.
+    """
     values = """[...document.querySelectorAll(".u-series:last-child .u-value")]
         .map((x) => x.textContent).join() === arguments[0]"""
     with open_dashboard(window, "given healthy", prepare=add_outage):
@@ -404,12 +460,17 @@ def test_graphs_show_the_value_under_the_pointer_and_zoom(window):
         window.wait(CONTAINS_TEXT.format("graphs"), "peak 12")
         window.press("Reset zoom")
         window.wait(CONTAINS_TEXT.format("graphs"), "peak 40")
+        # A violation of the Content-Security-Policy would be an error in the console.
         assert window.errors() == []
 
 
 @needs_browser
 @pytest.mark.parametrize("secure", [True, False])
 def test_an_outage_is_shown_as_one_expandable_entry_whose_report_can_be_copied(window, secure):
+    """`add_outage` records 325 s of downtime that ends in a reseed, and then 10 s at risk.
+
+    Its cause is "two machines failed".  etcd-3 becomes the leader only after the incident.
+    """
     with open_dashboard(window, "given healthy", prepare=add_outage) as dashboard:
         window.wait("document.querySelector('.graph canvas')")
         window.click(".incident summary")
@@ -435,6 +496,7 @@ def test_an_outage_is_shown_as_one_expandable_entry_whose_report_can_be_copied(w
 
 @needs_browser
 def test_events_can_be_filtered(window):
+    """`add_outage` records three events of the kind "leader", and one warning: "reseed done"."""
     listed = "#events li span:last-child"
     with open_dashboard(window, "given healthy", prepare=add_outage):
         window.wait(CONTAINS_TEXT.format("events"), "reseed done")
@@ -471,6 +533,10 @@ def open_log_viewer(window, content, guarded=False):
 
 @needs_browser
 def test_log_lines_are_parsed_and_filtered(window):
+    """LOG has five lines in the formats of etcd, the executor, Mesos' fetcher and a Go panic.
+
+    Times are shown in UTC.  The panic has no level, so no level filter hides it.
+    """
     with open_log_viewer(window, LOG):
         window.wait(CONTAINS_TEXT.format("logs"), "5 of 5 lines")
         first = ["12-21 03:00:00.250", "info", "ready <b> term=2"]
@@ -485,12 +551,14 @@ def test_log_lines_are_parsed_and_filtered(window):
 
 @needs_browser
 def test_the_log_viewer_follows_partial_lines_and_rotation(window):
+    """LOG has five lines.  The agent serves `content`, so changing it changes the log file."""
     content = bytearray(LOG * 20 + b'{"level":"info","ms')
     with open_log_viewer(window, content):
         window.wait(CONTAINS_TEXT.format("logs"), "101 of 101 lines")
         content += b'g":"completed"}\n' + LOG
         window.wait(CONTAINS_TEXT.format("logs"), "106 of 106 lines")
         assert window.texts(".message")[100] == "completed"
+        # The viewer has scrolled to the end.
         below = "const x = document.querySelector('.lines'); return x.scrollHeight - x.scrollTop"
         assert window.run(f"{below} - x.clientHeight") <= 1
         content[:] = b"a new file\n"
@@ -499,6 +567,7 @@ def test_the_log_viewer_follows_partial_lines_and_rotation(window):
 
 @needs_browser
 def test_the_log_viewer_asks_for_the_token_if_it_is_needed(window):
+    """With `guarded`, reading logs needs the admin token.  "slow fdatasync" is a line of LOG."""
     with open_log_viewer(window, LOG, guarded=True):
         window.fill("#logs [type=password]", TOKEN)
         window.press("Log in")
@@ -507,16 +576,19 @@ def test_the_log_viewer_asks_for_the_token_if_it_is_needed(window):
 
 @needs_browser
 def test_the_restore_picker_previews_a_backup_and_rejects_bad_times(window):
+    """`given-logged` sets up a healthy cluster "c" with one backup and a change log."""
     with open_dashboard(window, "given-logged") as dashboard:
         (backup,) = json.loads(dashboard.get("/v1/backups")[1])["backups"]
         window.press("Restore")
         window.wait(CONTAINS_TEXT.format("dialog"), f"Restore a backup: {backup['name']}")
         window.wait("document.querySelector('button.do:enabled')")
+        # The cluster's name confirms a restore.  The dialog must forget it after Cancel.
         window.fill("#action [pattern]", "c")
         window.press("Cancel")
         window.press("Restore")
         assert window.run("return document.querySelector('#action [pattern]').value") == ""
         window.press("Cancel")
+        # This is not a valid time, so the picker offers no button.
         window.fill("#restore-time", "yesterday")
         assert window.texts(".picker button") == []
         window.fill("#restore-time", "2020-01-01 00:00:00")
@@ -538,6 +610,7 @@ OVERFLOWING = """return [...document.querySelectorAll("section, .graph, #tiles >
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, scheme):
     """Long words wrap, and HTML in an event is shown as text."""
+    # A cluster with a backup, a change log, a dead member and a past outage fills the page.
     story = "given-logged\nfailed etcd-2"
     with open_dashboard(window, story, prepare=add_outage, width=width, scheme=scheme) as dashboard:
         window.wait("document.querySelector('.graph canvas')")
@@ -554,7 +627,10 @@ def test_the_page_fits_the_window_without_overflow(window, tmp_path, width, sche
 
 @needs_browser
 def test_a_standby_shows_the_active_schedulers_status(window):
-    """The page also links to the active scheduler, where changes are made."""
+    """The page also links to the active scheduler, where changes are made.
+
+    `add_outage` gives the active scheduler a past incident, "two machines failed".
+    """
     with serve_dashboard("given healthy\nfailed etcd-2") as active:
         add_outage(active)
         address = active.url.split("/")[2]
@@ -610,7 +686,11 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
 
 @needs_browser
 def test_the_page_asks_for_the_token_only_once(window):
-    """A wrong token is rejected.  After a valid one, the page shows the operator's name."""
+    """A wrong token is rejected.  After a valid one, the page shows the operator's name.
+
+    TOKEN is alice's.  "Not now" shows that the token was accepted, and that only the command was
+    refused.  The login survives a reload.
+    """
     with scheduler() as running:
         window.open(f"http://{running.address}/")
         for token, message in (("wrong", "The token is wrong"), (TOKEN, "Not now: ")):
@@ -633,7 +713,10 @@ def test_the_page_asks_for_the_token_only_once(window):
 
 @needs_browser
 def test_each_member_has_a_menu_of_commands(window):
-    """The leader's menu does not offer to make it the leader."""
+    """etcd-1 is the leader, so its menu does not offer to make it the leader.
+
+    The resize dialog omits the current size, 3, and is invalid until a size is chosen.
+    """
     with open_dashboard(window, "given healthy"):
         window.click("[aria-label='Manage etcd-1']")
         offered = "return [...document.querySelectorAll('#dialog li button')].map(x => x.innerText)"
@@ -650,7 +733,10 @@ def test_each_member_has_a_menu_of_commands(window):
 
 @needs_browser
 def test_an_external_member_that_has_not_started_is_listed(window):
-    """The member has no address yet.  The next external member is typed, not selected."""
+    """A move out of Mesos has added a fourth member, which has no client address yet.
+
+    The dialog for adding the next external member has a text field, not a list.
+    """
     with open_dashboard(window, EXTERNAL_MEMBER_ADDED):
         window.wait("document.querySelectorAll('#members tbody tr').length === 4")
         window.press("Move out of Mesos")
@@ -664,6 +750,11 @@ def test_an_external_member_that_has_not_started_is_listed(window):
 def test_proxies_are_listed_with_html_escaped_and_the_earliest_certificate_expiry_first(
     window, width, tmp_path
 ):
+    """Of 23 proxies, three report a certificate.
+
+    The page shows five, and folds the other 18.  An expired proxy certificate is a finding, but the
+    cluster's state stays good.
+    """
     markup = "<img/src=x>" + "W" * 80
 
     def report_proxies(dashboard):

@@ -20,7 +20,11 @@ def texts_and_counts(events: EventLog) -> list[tuple[str, int]]:
 
 
 def test_a_repeated_failure_is_counted_and_logged_only_periodically() -> None:
-    """Otherwise hours of retries would evict the events that show how the outage began."""
+    """Otherwise hours of retries would evict the events that show how the outage began.
+
+    `add` returns whether to write the event to the scheduler's log too.  LOG_AGAIN_SECONDS is 600,
+    so the repeat at 605 s is too soon after that line.
+    """
     events = EventLog()
     logged = [
         events.add(DISCONNECTED, now)
@@ -32,7 +36,11 @@ def test_a_repeated_failure_is_counted_and_logged_only_periodically() -> None:
 
 
 def test_a_failure_is_logged_again_after_a_recovery() -> None:
-    """An unrelated failure in between does not have that effect."""
+    """`add` returns whether to log the event.
+
+    SUBSCRIBED is the recovery from DISCONNECTED.  An unrelated failure in between is no recovery,
+    so the repeats after it are not logged.
+    """
     events = EventLog()
     assert [events.add(entry, 1.0) for entry in (DISCONNECTED, SUBSCRIBED, DISCONNECTED)] == [
         True,
@@ -54,6 +62,7 @@ def test_repeated_attempts_to_kill_a_task_are_stored_once_with_a_count() -> None
     kill = HistoryEntry(kind=HistoryKind.END, text="kills etcd-1-1")
     shutdown = HistoryEntry(kind=HistoryKind.END, text="shuts etcd-1-1 down", warning=True)
     events = EventLog()
+    # One attempt every 20 s for a day makes 4,320 attempts.
     for now in range(0, 86400, 20):
         for entry in (kill, shutdown, *([SUBSCRIBED] if now == 600 else [])):
             events.add(entry, now)
@@ -73,6 +82,10 @@ def test_two_alternating_failures_are_each_stored_once_with_a_count() -> None:
 
 
 def test_a_flapping_state_stops_adding_entries_and_increments_their_counts_instead() -> None:
+    """Each of the two events occurs 100 times, and gets MAX_FLAPPING_ENTRIES entries.
+
+    Its last entry counts all the remaining occurrences.
+    """
     events = EventLog()
     for entry in 100 * (DISCONNECTED, SUBSCRIBED):
         events.add(entry, 1.0)
@@ -93,6 +106,7 @@ def test_repeated_cluster_phase_changes_each_get_their_own_entry() -> None:
 
 
 def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
+    """`add` returns False for a repeat that it only counts, and True for a new entry."""
     events = EventLog()
     assert [events.add(SUBSCRIBED, now) for now in (0.0, 1.0, REPEAT_WINDOW_SECONDS + 2)] == [
         True,
@@ -104,6 +118,11 @@ def test_an_event_after_a_long_pause_gets_a_new_entry() -> None:
 
 
 def test_a_full_event_log_keeps_half_of_its_entries_for_operator_commands() -> None:
+    """The log holds KEPT entries.
+
+    ORDER events are operators' commands, and are evicted last.  They may fill only half of the log,
+    so each kind loses its ten oldest.
+    """
     events = EventLog()
     for kind in (HistoryKind.ORDER, HistoryKind.TASK):
         for number in range(KEPT // 2 + 10):

@@ -22,7 +22,10 @@ from tests.adapters.admin.sample_events import NOON, event_texts, member_event
 
 
 def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path) -> None:
-    """Event IDs stay valid, so that watchers can resume.  Restarts do not add pieces."""
+    """Each iteration is a new scheduler, whose first `save` also loads the stored history.
+
+    All events end up in one file, and a watcher can resume from an earlier scheduler's event ID.
+    """
     store = FileHistory(tmp_path, "")
     for number in range(20):
         events = EventLog()
@@ -37,7 +40,10 @@ def test_the_event_history_and_its_ids_survive_scheduler_restarts(tmp_path: Path
 def test_a_watching_client_gets_the_previous_schedulers_events_once_they_are_loaded(
     tmp_path: Path,
 ) -> None:
-    """The client gets each event once."""
+    """`first` and `second` are the event logs of two successive schedulers.
+
+    The client reads `second` before its first `save` loads the history, and gets each event once.
+    """
     store, first, second = FileHistory(tmp_path, ""), EventLog(), EventLog()
     first.add(member_event("before"), 0.0, NOON)
     StoredEvents(first, store).save()
@@ -49,6 +55,10 @@ def test_a_watching_client_gets_the_previous_schedulers_events_once_they_are_loa
 
 
 def test_stored_history_is_bounded_and_keeps_the_newest_events(tmp_path: Path) -> None:
+    """About 2 MB of events go into a history of at most MAX_TOTAL_BYTES, which is 1 MiB.
+
+    The history is stored in files of about PIECE_BYTES, which are evicted whole.
+    """
     store, events = FileHistory(tmp_path, ""), EventLog()
     stored = StoredEvents(events, store)
     events.add(member_event("long ago"), 0.0, NOON - timedelta(days=40))
@@ -70,6 +80,7 @@ def test_events_are_saved_after_the_store_recovers(tmp_path: Path) -> None:
     store, events = FileHistory(tmp_path, ""), EventLog()
     stored = StoredEvents(events, store)
     events.add(member_event("while it is broken"), 0.0)
+    # A file at the path of the store's folder makes every save fail.
     (tmp_path / "history").write_text("in the way")
     for _ in range(2):
         with pytest.raises(StoreUnavailable):
@@ -85,8 +96,10 @@ def test_damaged_lines_and_unknown_event_kinds_are_skipped(tmp_path: Path) -> No
     StoredEvents(events, store).save()
     (name,) = store.names()
     data = store.read(name)
+    # Two invalid lines, an unknown kind, the intact event, and a truncated line.
     store.write(name, b'{"id": 1}\n[]\n' + data.replace(b"member", b"dream") + data + data[:30])
     reloaded = EventLog()
+    # The first `save` loads the stored events into `reloaded`.
     StoredEvents(reloaded, store).save()
     assert event_texts(reloaded) == ["whole"]
 
@@ -94,6 +107,10 @@ def test_damaged_lines_and_unknown_event_kinds_are_skipped(tmp_path: Path) -> No
 def test_the_last_events_are_saved_at_shutdown_except_on_a_standby_scheduler(
     tmp_path: Path,
 ) -> None:
+    """Only the active scheduler starts its EventKeeper.
+
+    A keeper that never started saves nothing.
+    """
     store, events = FileHistory(tmp_path, ""), EventLog()
     standby, keeper = EventKeeper(events, store), EventKeeper(events, store)
     events.add(member_event("the end"), 0.0)
@@ -112,7 +129,10 @@ def reload_events(store: FileHistory) -> EventLog:
 
 
 def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
-    """This holds even after its first piece has filled up."""
+    """The history is stored in files (pieces), and the large events here fill more than one.
+
+    Each piece has the repeated event once, and loading merges them into one entry.
+    """
     store, events = FileHistory(tmp_path, ""), EventLog()
     stored, kill = StoredEvents(events, store), HistoryEntry(kind=HistoryKind.END, text="kills")
     for number in range(60):
@@ -127,6 +147,7 @@ def test_a_repeated_event_is_stored_once_with_its_count(tmp_path: Path) -> None:
 
 
 def test_saving_can_be_deferred_if_only_an_events_repeat_count_changed(tmp_path: Path) -> None:
+    """With `counts=False`, `save` writes new events, but not a mere change of a repeat count."""
     store, events = FileHistory(tmp_path, ""), EventLog()
     stored = StoredEvents(events, store)
     for _ in range(3):
@@ -141,7 +162,10 @@ def test_saving_can_be_deferred_if_only_an_events_repeat_count_changed(tmp_path:
 def test_operator_commands_are_evicted_last_from_the_stored_history(
     tmp_path: Path, command_every: int, all_kept: bool
 ) -> None:
-    """This holds across restarts, as long as commands fill at most half of the history."""
+    """Four successive schedulers write 2,000 events of 1 KB, and the history holds about 1 MiB.
+
+    ORDER events are commands.  They may fill half of it, so 100 all stay, but 1,000 do not.
+    """
     store, commands = FileHistory(tmp_path, ""), []
     for start in range(0, 2000, 500):
         events = EventLog()

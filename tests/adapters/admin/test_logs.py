@@ -9,6 +9,7 @@ from tests.adapters.admin.logs_endpoint import PROBE_LOG_LINE, TOKEN, get_json, 
 
 
 def test_a_members_log_is_read_from_its_agent():
+    """The stand-in agent serves the 14 bytes "what it wrote" and a newline for task etcd-1-1."""
     with serve_logs() as url:
         body = {"task": "etcd-1-1", "text": "what it wrote\n", "end": 14}
         assert get_json(f"{url}?member=etcd-1&of=etcd") == (200, body)
@@ -34,6 +35,7 @@ def test_log_lines_caused_by_probes_are_filtered_out(probe):
 
 
 def test_the_plain_text_logs_endpoint_returns_both_log_files_of_a_member():
+    """The stand-in agent serves the same line as the executor's log and as etcd's."""
     with (
         serve_logs() as url,
         request(
@@ -57,6 +59,7 @@ def test_the_plain_text_logs_endpoint_returns_both_log_files_of_a_member():
     ],
 )
 def test_an_invalid_log_query_is_rejected_with_a_reason(query, status, reason):
+    """etcd-1 runs its first task on Mesos.  a and b are members outside Mesos, and b is dead."""
     with serve_logs() as url:
         actual_status, body = get_json(f"{url}?{query}")
     assert actual_status == status

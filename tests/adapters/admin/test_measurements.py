@@ -41,14 +41,21 @@ def reading(at: float, puts: int = 0, deletes: int = 0, commits: tuple[int, ...]
 
 
 def test_two_readings_give_the_write_rate_and_commit_latency():
-    """99 of 100 commits took no longer than 2 ms, and half of those between 1 and 2 ms."""
+    """In 10 s there are 95 puts, 5 deletes and 100 commits, of which 99 took at most 2 ms.
+
+    `reading` takes the time, the puts, the deletes, and the cumulative commit counts for 1, 2, 4 ms
+    and +Inf.  Its database always has 20,480 bytes.  The latency is the 99th percentile.
+    """
     before = reading(10.0, 5, 5, (100, 100, 100, 100))
     load = load_between(before, reading(20.0, 100, 10, (150, 199, 200, 200)))
     assert load == Measurement(writes_per_second=10.0, commit_seconds=0.002, db_bytes=20480)
 
 
 def test_no_load_is_computed_for_an_interval_in_which_the_member_restarted():
-    """A restart resets its counters."""
+    """`reading` takes a time and etcd's put counter, which a restart resets.
+
+    Two readings at the same time give no load either, but an idle member gives a rate of 0.
+    """
     assert load_between(reading(10.0, 100), reading(20.0, 3)) is None
     assert load_between(reading(10.0, 100), reading(10.0, 100)) is None
     idle = load_between(reading(10.0, 100), reading(20.0, 100))
@@ -74,6 +81,7 @@ def test_a_member_that_is_catching_up_does_not_inflate_the_clusters_write_rate()
 @given(st.lists(st.floats(0, 1e5), min_size=1))
 def test_a_graphs_time_series_has_a_bounded_length_and_marks_missing_samples(times):
     """Even if the clock jumps, the series stays below twice its nominal length."""
+    # The series has 5 intervals of 10 s each.
     series = Series(10, 5)
     for at in times:
         series.add(at, Measurement(writes_per_second=1.0, commit_seconds=None, db_bytes=7))
@@ -87,7 +95,11 @@ def test_a_graphs_time_series_has_a_bounded_length_and_marks_missing_samples(tim
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_measurements_of_a_real_etcd_survive_a_scheduler_restart(version, tmp_path: Path):
-    """A member that does not answer, and one whose task is new, leave a gap and no error."""
+    """A rate needs two readings, so the first `measure` adds nothing.
+
+    Then 20 puts in 10 s give 2 per second.  The unreachable member causes no error.  The JSON has
+    one series per resolution in LEVELS, finest first.
+    """
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         port = int(url.rpartition(":")[2])
@@ -119,6 +131,7 @@ def test_measurements_of_a_real_etcd_survive_a_scheduler_restart(version, tmp_pa
     "stored", [b"", b"{", b"[]", b'{"measurements": [{"since": "x"}]}', b"\xff"]
 )
 def test_damaged_stored_measurements_are_replaced(stored, tmp_path: Path):
+    """Loading ignores the damaged file, and saving writes one series per resolution in LEVELS."""
     store = FileHistory(tmp_path, "")
     store.write(STORED_NAME, stored)
     monitor = LoadMonitor(lambda: (Controller().start(make.settings(), 0.0), 0.0), store)

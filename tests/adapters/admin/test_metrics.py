@@ -41,7 +41,10 @@ def test_metric_names_that_alerts_rely_on_are_exported() -> None:
 
 
 def test_a_standby_scheduler_exports_no_metrics_about_member_problems() -> None:
-    """A standby gets no updates about members, so alerts would report all of them as down."""
+    """A standby gets no updates about members, so alerts would report all of them as down.
+
+    Mesos has reported nothing about this member, so the active scheduler counts it as starting.
+    """
     record = evolve(INITIAL_MODEL.record, members=(make.member(1, "a"),))
     active = evolve(INITIAL_MODEL, record=record)
     standby = evolve(active, leadership=Leadership(held=False, holder="x"))
@@ -61,6 +64,7 @@ def test_only_the_gauges_of_the_schedulers_current_phase_and_role_are_1() -> Non
 
 
 def test_the_event_counter_includes_events_dropped_from_the_full_event_log() -> None:
+    """The log holds KEPT entries, so it drops those with the IDs 1 to 5."""
     events = EventLog()
     for number in range(KEPT + 5):
         events.add(HistoryEntry(kind=HistoryKind.TASK, text=str(number)), 5.0)

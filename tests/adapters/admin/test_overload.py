@@ -60,6 +60,11 @@ def admin_port_with_open_file_limit(limit):
 
 
 def test_proxies_keep_their_connections_and_only_the_excess_is_refused():
+    """Proxies' connections may use all open files except 768, which the port reserves.
+
+    A flood of idle connections evicts no proxy.  One more proxy gets 503, but clients without the
+    proxy header (`{}`) are served.  `get` and `get_once` send that header by default.
+    """
     capacity = 300
     with admin_port_with_open_file_limit(768 + capacity) as address, ExitStack() as stack:
         proxies = []
@@ -80,6 +85,11 @@ def test_proxies_keep_their_connections_and_only_the_excess_is_refused():
 
 
 def test_proxies_share_a_response_briefly_but_an_operator_sees_every_change():
+    """Requests with the proxy header share one cached /stats for 0.25 s.
+
+    Others bypass the cache.  `size_after` sets the clock and the cluster's size, and returns the
+    size that /stats shows.
+    """
     model, now = model_and_time_after(HEALTHY)
     snapshots = [(model, now)]
     with serve_admin_for_models(snapshots) as address, closing(connect(address)) as client:
@@ -95,6 +105,7 @@ def test_proxies_share_a_response_briefly_but_an_operator_sees_every_change():
 
 
 def test_the_countdown_to_a_leader_transfer_is_never_stale():
+    """`get_once` asks as a proxy, and proxies normally share a cached /stats for 0.25 s."""
     model, now = model_and_time_after(HEALTHY)
     model = evolve(model, leader_transfer=evolve(model.leader_transfer, due_at=now + 5))
     snapshots = [(model, now)]
@@ -106,6 +117,10 @@ def test_the_countdown_to_a_leader_transfer_is_never_stale():
 
 
 def test_a_flood_of_one_path_is_refused_and_delays_no_other_request():
+    """Admission accepts MAX_ADMITTED GETs per path, and runs MAX_RUNNING of them at a time.
+
+    The excess gets 503 at once.  Other paths and POSTs are still served.
+    """
     released, running, excess = threading.Event(), [], 10
 
     def slow(request):

@@ -54,6 +54,11 @@ def status_text(capsys, admin, *flags):
 def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_renewal(
     capsys, remaining, state, phrase, reasons
 ):
+    """A proxy reports its certificate in a header, by default as host app-1 with version 0.1.0.
+
+    The warning appears in the API, the metrics, `status` and `explain`, but the cluster stays
+    healthy.  A report of a renewed certificate clears it.
+    """
     with admin_after(HEALTHY) as (admin, now):
         expiry = iso(now + remaining)
         report_as_proxies(
@@ -81,6 +86,7 @@ def test_status_warns_from_30_days_before_a_proxys_certificate_expires_until_ren
 
 
 def test_a_proxy_is_not_listed_if_its_header_is_malformed_or_names_another_framework():
+    """`proxy_header` returns a valid report for the framework etcd-c, with the given changes."""
     bad_values = ("", "\x1b[2J", "a\n", "run this", "\u202e", "\ud800", "x" * 101, 7, None, ["a"])
     bad_times = ("soon", True, -1, 1e300, 10**400, float("nan"), float("inf"), [])
     with admin_after(HEALTHY) as (admin, _):
@@ -108,6 +114,10 @@ def test_a_proxy_is_listed_in_the_status_until_it_stops_polling_the_scheduler():
 
 
 def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_warning(capsys):
+    """The list is capped at MAX_PROXIES, and the proxy that came first keeps its place.
+
+    The flood changes no other response, and adds at most three lines to `status` without -v.
+    """
     paths = ("/stats", "/healthz", "/events", "/v1/incidents")
     with admin_after(HEALTHY) as (admin, now):
         responses = [admin.http_request("GET", path) for path in paths]
@@ -132,6 +142,7 @@ def test_a_flood_of_proxies_with_expired_certificates_is_capped_and_causes_one_w
 
 
 def test_ctl_status_fits_the_screen_despite_long_proxy_names():
+    """The status of a cluster whose etcd-2 is dead must fit a terminal of 24 lines."""
     with admin_after(ONE_DEAD) as (admin, _):
         report_as_proxies(
             admin, *(proxy_header(host=letter * 100, version="9" * 100) for letter in "abc")
@@ -142,6 +153,7 @@ def test_ctl_status_fits_the_screen_despite_long_proxy_names():
 
 
 def test_a_standby_scheduler_does_not_warn_about_an_expired_proxy_certificate():
+    """The standby lists the proxy (app-1), whose certificate expired in 1970, without a finding."""
     with scheduler(standby=True) as standby:
         report_as_proxies(standby, proxy_header(certificate_expiry=0))
         assert (proxy_hosts(standby), get_json(standby)["findings"]) == (["app-1"], [])

@@ -59,13 +59,17 @@ def test_watch_sends_the_status_and_then_live_events(active):
         stream = read_messages(response)
         status = next(message for message in stream if message.get("event") == "status")
         assert json.loads(status["data"]) == json.loads(active.http_request("GET", "/v1/status")[1])
+        # Losing the connection to the Mesos master creates an event with this reason.
         active.runtime.post(Disconnected(reason="the cable is out"))
         event = json.loads(next_event_with(response, "the cable is out")["data"])
         assert (event["kind"], event["warning"]) == ("master", True)
 
 
 def test_a_new_watch_starts_with_the_current_status_instead_of_a_cached_one(monkeypatch):
-    """A new watcher must not get a status that was cached for an earlier one."""
+    """A new watcher must not get a status that was cached for an earlier one.
+
+    The status is normally refreshed every TICK seconds, so a cached one would be stale here.
+    """
     monkeypatch.setattr(watch, "TICK", 30.0)
 
     def phase():
@@ -105,6 +109,7 @@ def test_an_idle_watch_sends_heartbeats(active, monkeypatch):
     """Otherwise a client could not tell it from a broken connection."""
     monkeypatch.setattr(watch, "HEARTBEAT", 0.5)
     with open_watch(active, "?only=status") as response:
+        # A heartbeat is an SSE comment, which `read_messages` yields as a field with an empty name.
         assert any("" in message for message in read_messages(response))
 
 
@@ -140,6 +145,7 @@ def test_errors_are_json(active, method, path, status, detail):
 
 
 def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster():
+    """The scheduler manages the cluster "c".  A standby names the active scheduler, HOLDER."""
 
     def post_operation(running, name, arguments, token=TOKEN):
         headers = {"Authorization": f"Bearer {token}"}
@@ -169,6 +175,7 @@ def test_an_operation_needs_the_active_scheduler_a_token_and_the_right_cluster()
 
 
 def test_a_dry_run_takes_the_operations_arguments_in_the_query(active):
+    """This cluster has no members, so the refusal names the first member in the query."""
     path = "/v1/operations/declare-dead/dry-run"
     dry_run = json.loads(active.http_request("GET", f"{path}?members=etcd-1&members=etcd-2")[1])
     assert dry_run["refused"] == "there is no member etcd-1; the members are: none"
@@ -181,7 +188,11 @@ def test_a_head_request_to_the_watch_endpoint_returns_200_without_streaming(acti
 
 
 def test_prometheus_targets_list_the_live_members():
-    """The format is that of http_sd_configs.  A member that has not joined has no metrics."""
+    """The format is that of http_sd_configs.
+
+    etcd-2 has failed, so it is not a target.  The story puts etcd-1 on host-a, with the client
+    address 10.0.0.97:31001.
+    """
     model, now = model_and_time_after("given healthy\nfailed etcd-2")
     first, *_ = targets = v1_bodies.targets(model, now)
     assert first == {

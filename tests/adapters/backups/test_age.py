@@ -64,6 +64,7 @@ def test_the_age_program_and_this_module_read_each_others_files(tmp_path: Path) 
 @settings(deadline=None)
 @given(st.integers(-200, 400) | st.integers(0, CHUNK), st.booleans())
 def test_damage_is_always_detected_and_never_reported_as_a_wrong_key(at: int, flip: bool) -> None:
+    """One bit is flipped at `at`, or the file is cut there.  A wrong key would raise NoKey."""
     stored = bytearray(encrypt_for(b"x" * (CHUNK + 100), KEY))
     if flip:
         stored[at] ^= 1
@@ -77,6 +78,11 @@ def test_damage_is_always_detected_and_never_reported_as_a_wrong_key(at: int, fl
 def test_decrypting_with_a_missing_or_wrong_private_key_fails_with_advice(
     recipients: tuple[str, ...],
 ) -> None:
+    """The file is encrypted for OTHER, and PRIVATE_KEYS has only KEY.
+
+    "x" is the file's name in errors, and `recipients` are the keys that the file is said to be
+    encrypted for, if known.
+    """
     for keys, advice in (
         (age.NO_KEYS, "set -backup-private-key-file"),
         (PRIVATE_KEYS, "no matching key"),

@@ -98,6 +98,10 @@ def source(request, tmp_path):
 
 
 def test_a_restore_drill_passes_despite_later_writes_authentication_and_an_alarm(source):
+    """A drill restores the backup into a temporary etcd, and compares its hash with the members'.
+
+    The fixture took the members' hash before this write.
+    """
     put(source.url, "later", "yes")
     call(source.url, "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT"})
     enable_users(source.version, source.url, "root:secret")
@@ -121,6 +125,11 @@ def back_up_and_log(source, *values):
 
 
 def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing_file(source):
+    """The change log has three files with one revision each.
+
+    `log_revision` is the last revision that was replayed, or 0.  A bad log is reported, but the
+    snapshot itself still passes.
+    """
     manifest, segments = back_up_and_log(source, "a", "b", "c")
     drill = source.run_drill(manifest)
     assert (drill.passed_with_intact_log, drill.hash_compared) == (True, True)
@@ -142,6 +151,11 @@ def test_a_restore_drill_replays_the_change_log_and_reports_a_damaged_or_missing
 def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash(
     source, kept_revisions
 ):
+    """The log has three puts after the backup, and the member's hash is stored with it.
+
+    A replay matches that hash, even after compactions.  It no longer matches once the hash comes
+    from a member whose database file was altered.
+    """
     manifest, _ = back_up_and_log(source, "a", "b", "balance=0400")
     for revision in (manifest.revision + 1, manifest.revision + 3 - kept_revisions):
         Gateway(source.url, REQUEST_TIMEOUT).compact(revision)
@@ -161,11 +175,13 @@ def test_a_restore_drill_checks_the_replayed_change_log_against_the_members_hash
 
 
 def test_a_restore_drill_fails_if_a_value_in_the_backup_is_corrupted(source):
+    """The fixture wrote "balance=1000" and took the members' hash before the file is altered."""
     overwrite(source.database, b"balance=1000", b"balance=9000")
     assert "differs from the members' data" in source.run_drill(source.back_up()).failure
 
 
 def test_a_restore_drill_fails_if_etcd_cannot_start_from_the_backup(source):
+    """`break_entry` makes the stored entry of the fixture's key "unread" undecodable."""
     break_entry(source.database, b"unread")
     failure = source.run_drill(source.back_up()).failure
     assert failure.startswith("does not restore: ")
@@ -173,12 +189,18 @@ def test_a_restore_drill_fails_if_etcd_cannot_start_from_the_backup(source):
 
 
 def test_a_restore_drill_skips_the_hash_comparison_after_a_compaction(source):
+    """The fixture took the members' hash at an earlier revision, which the compaction removes."""
     Gateway(source.url, REQUEST_TIMEOUT).compact(put(source.url, "account", "closed"))
     drill = source.run_drill(source.back_up())
     assert (drill.failure, drill.hash_compared) == ("", False)
 
 
 def test_a_local_failure_during_a_restore_drill_does_not_mark_the_backup_as_bad(source):
+    """Each drill fails for a local cause, and returns CommandFailed with a `reason`, not a verdict.
+
+    `run_drill` also asserts that the scratch folder ends up empty, so the leftovers of a killed
+    drill must be deleted.
+    """
     manifest = source.back_up()
     abandoned = source.folder / "scratch" / "etcd-mesos-drill-killed"
     abandoned.mkdir()
@@ -195,6 +217,7 @@ def test_a_local_failure_during_a_restore_drill_does_not_mark_the_backup_as_bad(
 
 @pytest.mark.parametrize("source", VERSIONS[-1:], indirect=True)
 def test_the_result_of_a_restore_drill_is_stored_and_is_deleted_with_its_backup(source):
+    """An unreadable result file is ignored, and its backup is still listed."""
     source.back_up()
     drill = Drill(backup=NAME, at=1.0, seconds=2.0, failure="does not restore")
     source.repository().save_drill(drill)

@@ -150,6 +150,10 @@ def folder(tmp_path: Path) -> Target:
 def test_a_backup_encrypted_for_two_public_keys_is_restored_with_either_private_key(
     kind, tmp_path
 ) -> None:
+    """`back_up` uploads SNAPSHOT through the scheduler, which encrypts it for KEY and SECOND_KEY.
+
+    PLAINTEXT is the start of SNAPSHOT.  Format 2 marks the manifest of an encrypted backup.
+    """
     with (
         PLACES[kind](tmp_path) as place,
         encrypting_scheduler(target := target_of(place)) as scheduler,
@@ -200,6 +204,10 @@ def test_a_missing_or_wrong_key_fails_without_marking_the_backup_damaged(
 
 
 def test_an_unencrypted_backup_still_restores(folder: Target, tmp_path: Path) -> None:
+    """BackupCreator stores a plain backup (manifest format 1).
+
+    The scheduler has no private key.
+    """
     manifest = BackupCreator(folder).add(SNAPSHOT)
     assert json.loads(read_file(folder, f"{manifest.name}.json"))["format"] == 1
     with encrypting_scheduler(folder) as scheduler:
@@ -208,6 +216,7 @@ def test_an_unencrypted_backup_still_restores(folder: Target, tmp_path: Path) ->
 
 @pytest.mark.parametrize("at", [3, 40, 300_000])
 def test_a_changed_byte_marks_the_backup_damaged(folder: Target, tmp_path: Path, at: int) -> None:
+    """The offsets are in the age file's first line, in its list of recipients, and in its data."""
     with encrypting_scheduler(folder) as scheduler:
         manifest = scheduler.back_up()
         stored = bytearray(read_file(folder, f"{manifest.name}.db"))
@@ -229,6 +238,10 @@ def test_a_changed_byte_marks_the_backup_damaged(folder: Target, tmp_path: Path,
 def test_a_backup_that_the_storage_rejects_or_truncates_fails_and_is_not_listed(
     fault, value, reason, tmp_path
 ):
+    """The executor uploads to the scheduler, which encrypts the data and forwards it to storage.
+
+    So a fault of the storage shows only when the backup is verified.
+    """
     sent = snapshot_like(20_000_000)  # more than the sockets hold
     with file_server(tmp_path) as server:
         target = target_of(access(f"{server.url}/etcd", TOKEN, UPLOAD_TOKEN))
@@ -243,7 +256,10 @@ def test_a_backup_that_the_storage_rejects_or_truncates_fails_and_is_not_listed(
 
 
 def test_a_snapshot_changed_in_transit_fails_verification(folder: Target) -> None:
-    """After encryption, the change could only be detected with the private key."""
+    """After encryption, the change could only be detected with the private key.
+
+    `verify` expects SNAPSHOT, but other bytes were uploaded.
+    """
     with encrypting_scheduler(folder) as scheduler:
         prepared = scheduler.prepare()
         upload_snapshot(prepared, snapshot_like(len(SNAPSHOT) - 1))
@@ -253,6 +269,7 @@ def test_a_snapshot_changed_in_transit_fails_verification(folder: Target) -> Non
 
 
 def test_an_interrupted_upload_leaves_no_file_in_the_backup_storage(folder: Target) -> None:
+    """The upload announces twice as many bytes as it has, so it breaks off halfway."""
     with encrypting_scheduler(folder) as scheduler:
         prepared = scheduler.prepare()
         with pytest.raises(upload.UploadFailed):
@@ -262,6 +279,7 @@ def test_an_interrupted_upload_leaves_no_file_in_the_backup_storage(folder: Targ
 
 
 def test_an_upload_url_is_rejected_once_replaced_used_or_expired(folder: Target) -> None:
+    """Preparing an upload invalidates the previous URL.  `seconds` is the lifetime of a URL."""
     small = snapshot_like(100)
     with encrypting_scheduler(folder) as scheduler:
         replaced, used = scheduler.prepare(), scheduler.prepare()
@@ -275,6 +293,10 @@ def test_an_upload_url_is_rejected_once_replaced_used_or_expired(folder: Target)
 
 
 def test_an_upload_may_take_longer_than_other_requests(folder: Target) -> None:
+    """Other requests time out after 1 s.
+
+    The upload pauses until an idle connection has timed out.
+    """
     with encrypting_scheduler(folder, ClientTimeouts(request=1.0, stall=60.0)) as scheduler:
 
         def slow_blocks() -> Iterator[bytes]:
@@ -318,6 +340,10 @@ def record_traffic(port: int) -> Iterator[tuple[int, bytearray]]:
 
 
 def test_no_plaintext_passes_between_executor_and_scheduler(folder: Target, tmp_path: Path) -> None:
+    """The upload and the download of SNAPSHOT go through a TCP relay that records every byte.
+
+    PLAINTEXT is a pattern that repeats throughout SNAPSHOT.
+    """
     with encrypting_scheduler(folder) as scheduler:
         prepared = scheduler.prepare()
         with record_traffic(scheduler.port) as (port, uploaded):

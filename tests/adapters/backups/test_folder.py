@@ -27,7 +27,10 @@ def open_target(url: str, cluster: str, user: str) -> Target:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may act as another user")
 def test_members_can_write_to_a_folder_created_by_a_root_scheduler(tmp_path) -> None:
-    """If they lack permission, the error names their user."""
+    """A root scheduler creates the folders of two clusters, whose members run as nobody and root.
+
+    The user nobody can upload only to its own folder, and the error for the other names that user.
+    """
     for folder in (tmp_path, *tmp_path.parents[:-2]):
         folder.chmod(0o755)
     old_umask = os.umask(0o077)
@@ -56,6 +59,7 @@ def test_an_agent_without_the_shared_folder_does_not_create_it(tmp_path) -> None
     upload = open_target(f"file://{tmp_path}/mounted", "demo", "").prepare_upload(
         "x.db", size=1, seconds=1.0
     )
+    # The scheduler has created the folder.  Renaming it imitates an agent without the mount.
     (tmp_path / "mounted").rename(tmp_path / "elsewhere")
     with pytest.raises(UploadFailed, match="do this agent and the scheduler share this folder"):
         send(iter([b"x"]), 1, upload, LIMITS)

@@ -137,7 +137,7 @@ def test_an_httpfs_server_can_be_used_as_backup_storage(tmp_path: Path) -> None:
 def test_an_expired_hdfs_token_is_replaced_from_the_credentials_file_without_a_restart(
     namenodes: list[FileServer], tmp_path: Path
 ) -> None:
-    """The scheduler needs no restart."""
+    """The NameNodes accept only `state.tokens`, and record each renewal in `state.renewed`."""
     file = tmp_path / "token"
     file.write_text("first")
     NameNode.state.tokens = {"first"}

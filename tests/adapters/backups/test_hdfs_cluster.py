@@ -43,6 +43,11 @@ def upload(hdfs):
 
 @pytest.mark.parametrize("operation", [read, write, upload])
 def test_a_stopped_datanode_is_tried_only_once_and_its_address_is_logged(hdfs, operation, caplog):
+    """The NameNode redirects to the DataNode NEAREST ("localhost") unless a client excludes it.
+
+    It does so even after that node has stopped.  Once all DataNodes are stopped, the operation
+    fails.
+    """
     caplog.set_level("INFO", "etcdmesos")
     write(hdfs)
     hdfs.redirects.clear()
@@ -62,7 +67,11 @@ def test_a_stopped_datanode_is_tried_only_once_and_its_address_is_logged(hdfs, o
 @pytest.mark.parametrize("operation", [read, write, upload])
 @pytest.mark.parametrize("name", ["127.0.1.1", "x" * 70], ids=["another address", "no address"])
 def test_the_local_datanode_is_avoided_whatever_its_name_resolves_to(hdfs, operation, name):
-    """Debian maps a machine's own name to 127.0.1.1.  The long name never reaches DNS."""
+    """The NameNode redirects to the stopped local DataNode under `name`, but excludes only by IP.
+
+    The operation must still succeed.  Debian maps a machine's own name to 127.0.1.1, and the long
+    name never reaches DNS.
+    """
     write(hdfs)
     hdfs.names[NEAREST] = name
     hdfs.stop(NEAREST)
@@ -70,15 +79,18 @@ def test_the_local_datanode_is_avoided_whatever_its_name_resolves_to(hdfs, opera
 
 
 def test_uploads_avoid_the_datanode_of_a_failed_upload(hdfs):
+    """NEAREST is the NameNode's first choice, and rejects uploads.  Later uploads must succeed."""
     hdfs.datanodes[NEAREST].faults.refuse = 500
     with pytest.raises(UploadFailed):
         upload(hdfs)
     upload(hdfs)
+    # The NameNode now picks that DataNode twice more, although the client excludes it.
     hdfs.random_choices = iter([NEAREST, NEAREST])
     upload(hdfs)
 
 
 def test_datanodes_that_failed_earlier_are_retried_when_no_other_is_left(hdfs):
+    """All DataNodes fail during the first read.  Then all but the stopped NEAREST recover."""
     write(hdfs)
     hdfs.stop(NEAREST)
     hdfs.errors["DataNode"] = "IOException", "planted"
@@ -101,7 +113,10 @@ def test_datanodes_that_failed_earlier_are_retried_when_no_other_is_left(hdfs):
 def test_a_403_marks_a_file_as_unreadable_only_if_hdfs_says_that_access_is_denied(
     hdfs, where, exception, message, expected
 ):
-    """Listings and checks mark a backup as damaged if one of its files is Withheld."""
+    """Listings and checks mark a backup as damaged if one of its files is Withheld.
+
+    The NameNode's OPEN or the DataNode answers 403 with this exception.  TargetBusy is transient.
+    """
     write(hdfs)
     hdfs.errors[where] = exception, message
     with pytest.raises(TargetFailed, match=message) as caught:
@@ -111,6 +126,7 @@ def test_a_403_marks_a_file_as_unreadable_only_if_hdfs_says_that_access_is_denie
 
 @pytest.mark.parametrize("existing", [{}, {"/etcd/demo": "755"}])
 def test_new_files_and_folders_are_private(hdfs, existing):
+    """/etcd/demo is the cluster's folder.  If it already exists, it keeps its mode."""
     hdfs.modes |= existing
     target_of(hdfs.access).below("x.log").write("1.seg", b"data")
     upload(hdfs)
@@ -126,5 +142,6 @@ def test_new_files_and_folders_are_private(hdfs, existing):
 
 
 def test_checking_write_access_creates_no_folder_for_the_cluster(hdfs):
+    """`hdfs.modes` has every path that was created.  The cluster's folder would be /etcd/demo."""
     try_writing(hdfs.access, CLUSTER)
     assert "/etcd/demo" not in hdfs.modes

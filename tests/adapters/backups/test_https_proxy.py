@@ -87,6 +87,10 @@ def proxy(server: FileServer, monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy
 
 
 def test_scheduler_and_executors_use_the_proxy(proxy: Proxy) -> None:
+    """The fixture sets HTTPS_PROXY, and only that proxy can reach HOST.
+
+    `send` is the executor's upload, and the target's own requests are the scheduler's.
+    """
     target = target_of(access(f"https://{HOST}/etcd", TOKEN, UPLOAD_TOKEN))
     snapshot = snapshot_like(300_000)
     upload = target.prepare_upload("x.db", size=len(snapshot), seconds=60.0)
@@ -97,6 +101,8 @@ def test_scheduler_and_executors_use_the_proxy(proxy: Proxy) -> None:
 
 
 def test_virtual_addressing_names_the_bucket_in_the_host(proxy: Proxy, server: FileServer) -> None:
+    """The bucket "store" at the endpoint "test" gives HOST, store.test.  The cluster is "demo"."""
+
     class Bucket(Handler):
         def authorize(self, *tokens: str) -> bool:
             return True

@@ -159,6 +159,10 @@ def test_a_truncated_backup_fails_verification_and_the_next_backup_succeeds(
 
 
 def test_change_log_files_marked_as_suspect_are_not_listed(scheduler):
+    """The mark covers the cluster's log after revision 4, so it hides the file at revision 5.
+
+    It does so although the file is in the folder of another backup than the one that it names.
+    """
     first = scheduler.back_up()
     scheduler.now += 60
     damaged = scheduler.prepare_upload()
@@ -191,6 +195,7 @@ def test_cancelling_a_backup_that_is_already_complete_does_not_delete_it(
 def test_a_backup_succeeds_after_an_earlier_failure_to_open_the_backup_storage(
     scheduler: BackupPortDriver,
 ) -> None:
+    """While `unreachable` is set, opening the target raises TargetFailed("no credentials")."""
     scheduler.unreachable = True
     assert scheduler.assert_fails(PREPARE) == "no credentials"
     scheduler.unreachable = False
@@ -200,6 +205,7 @@ def test_a_backup_succeeds_after_an_earlier_failure_to_open_the_backup_storage(
 def test_backup_operations_fail_with_401_if_the_storage_credentials_are_wrong(
     scheduler: BackupPortDriver,
 ) -> None:
+    """`assert_fails` also checks that the error does not contain the secret."""
     scheduler.place = evolve(scheduler.place, secrets=("Bearer planted-wrong",))
     for command in (ReadCatalogue(), PREPARE, DeleteBackup(name="x")):
         assert "refused with 401" in scheduler.assert_fails(command)

@@ -403,11 +403,16 @@ TestSharedRepository.settings = settings(
 
 @pytest.mark.parametrize("lost", LOSSES, ids=lambda lost: "".join(sorted(lost)))
 def test_restores_stay_correct_after_damage_in_the_middle_of_a_series_of_backups(lost):
-    """A short random run does not reach every kind of loss."""
+    """This is a fixed run of the state machine, because random runs miss some kinds of loss.
+
+    A backup in the middle of a series loses its files with the suffixes `lost`, and another backup
+    fails its drill.  `pick` counts back from the newest choice.
+    """
     machine = SharedRepository()
     machine.bootstrap_both(key=None, intervals=6, lost=lost)
     machine.fail_drills(pick=3, count=1)
     machine.take_extra_backups("production", count=4, busy=False)
     for pick in (1, 2):
         machine.restore("staging", key=None, pick=pick, writes=0, how="uninstall")
+    # This asserts that each restorable point gives the right data, before and after retention.
     machine.teardown()

@@ -74,6 +74,11 @@ def store(request, tmp_path):
 
 @pytest.mark.parametrize("fault", ["429", "503", "lost", "cut", "closed afterwards"])
 def test_operations_survive_the_failure_of_any_single_request(store, fault):
+    """Round N lets the first N requests pass, and applies the fault to the next one.
+
+    "lost" sends no response, "cut" sends three quarters of it, and every fault closes the
+    connection.
+    """
     place, server = store
     target = target_of(place)
     for position in itertools.count():
@@ -83,11 +88,16 @@ def test_operations_survive_the_failure_of_any_single_request(store, fault):
         assert read_file(target, "x.seg") == DATA
         target.delete("x.seg")
         assert target.files() == ()
+        # The fault was not used, so every request has had its turn.
         if list(server.next_faults):
             break
 
 
 def test_a_storage_request_that_keeps_getting_503_fails_after_a_fixed_number_of_retries(store):
+    """Each 503 closes its connection, so `clients` counts attempts.
+
+    Each pause precedes a retry.
+    """
     place, server = store
     server.next_faults = itertools.repeat("503")
     with pytest.raises(TargetFailed, match="refused with 503"):
@@ -102,6 +112,7 @@ def test_a_refused_connection_fails_at_once_without_a_retry(monkeypatch):
 
 
 def test_connections_to_the_backup_storage_are_reused_across_clients_and_threads(store):
+    """`server.clients` has one entry per TCP connection.  Each `target_of` creates a new client."""
     place, server = store
     for name in NAMES:
         target_of(place).write(name, name.encode())
@@ -125,6 +136,10 @@ def test_an_abandoned_download_does_not_disturb_the_next(store):
 
 
 def test_a_resumed_download_fails_if_the_file_has_changed(store):
+    """The first response is cut off, and the file is replaced before the download resumes.
+
+    With HDFS, the NameNode's redirect comes first and gets no fault.
+    """
     place, server = store
     target = target_of(place)
     target.write("x.db", DATA)
@@ -137,7 +152,7 @@ def test_a_resumed_download_fails_if_the_file_has_changed(store):
 
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
 def test_a_download_continues_where_it_broke(store, monkeypatch):
-    """Progress restores the retries, so a large file survives more breaks than there are pauses."""
+    """One retry is allowed, but progress resets that count, so four cut responses are survived."""
     place, server = store
     monkeypatch.setattr(calls, "PAUSES", (0.0,))
     target_of(place).write("x.db", DATA)
@@ -187,6 +202,7 @@ def test_s3_listing_gets_past_an_empty_page_and_an_error_with_status_200(tmp_pat
     ],
 )
 def test_an_s3_listing_fails_if_pagination_makes_no_progress(tmp_path, page):
+    """Every page says that more follows (True), but the next one has no new names."""
     with pytest.raises(TargetFailed, match="does not send the rest"):
         list_s3_files(tmp_path, page)
 

@@ -78,6 +78,7 @@ def test_stale_multipart_uploads_are_aborted_without_listing_uploads(
     stale = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     foreign_name = NAME.replace(origin_of("framework"), origin_of("another"))
     foreign_upload = target.prepare_upload(f"{foreign_name}.db", size=len(LARGE), seconds=60.0)
+    # NAME ends in the scheduler's epoch, so this is a backup by the next scheduler.
     next_file = f"{NAME[:-1]}2.db"
     upload = target_of(place).prepare_upload(next_file, size=len(LARGE), seconds=60.0)
     target.finish(next_file, upload, send_snapshot(upload, LARGE))
@@ -109,7 +110,10 @@ def test_a_bucket_with_object_lock_accepts_all_uploads(
 def test_multipart_uploads_succeed_in_a_bucket_that_forbids_deletes(
     front: S3Front, place: Access
 ) -> None:
-    """Unfinished uploads are still aborted, and undeletable files add no requests."""
+    """Unfinished uploads are still aborted, and undeletable files add no requests.
+
+    Every backup needs the same number of requests, however many came before it.
+    """
     front.quirks.append_only = True
     target, request_counts = target_of(place), set()
     stale = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
@@ -129,6 +133,7 @@ def test_errors_include_the_stores_code_and_message(front: S3Front, place: Acces
     target = target_of(place)
     upload = target.prepare_upload(f"{NAME}.db", size=1000, seconds=60.0)
     front.quirks.object_lock = True
+    # Such a large part is streamed without a checksum, which Object Lock rejects.
     streamed = UploadTarget(means=upload.means, parts=upload.parts, part_bytes=1 << 40)
     with pytest.raises(UploadFailed, match=re.escape(f"400 (InvalidRequest: {NO_CHECKSUM})")):
         send_snapshot(streamed, snapshot_like(1000))
@@ -160,6 +165,7 @@ def test_a_bad_snapshot_or_a_refused_part_stops_a_multipart_upload(
 
     with pytest.raises(UploadFailed, match="its hash"):
         send(bad_blocks(), len(LARGE), upload, LIMITS)
+    # Once the upload is aborted, S3 refuses further parts.
     target.abandon(f"{NAME}.db", upload)
     with pytest.raises(UploadFailed, match="NoSuchUpload"):
         send_snapshot(upload, LARGE)
@@ -170,6 +176,7 @@ def test_a_bad_snapshot_or_a_refused_part_stops_a_multipart_upload(
 def test_completing_a_multipart_upload_may_exceed_the_usual_timeout(
     front: S3Front, place: Access
 ) -> None:
+    """S3 is silent for 11 s while it joins the parts, which would time out an ordinary request."""
     target = target_of(place)
     upload = target.prepare_upload(f"{NAME}.db", size=len(LARGE), seconds=60.0)
     tags = send_snapshot(upload, LARGE)
@@ -179,7 +186,10 @@ def test_completing_a_multipart_upload_may_exceed_the_usual_timeout(
 
 
 def test_the_region_is_found_as_the_aws_tools_find_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The lookup needs no request."""
+    """The second argument is a configured region.
+
+    It beats AWS_REGION, and then AWS_DEFAULT_REGION.
+    """
     monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
     assert s3.resolve_account("", "", KEY, SECRET).region == "eu-west-1"
     monkeypatch.setenv("AWS_REGION", "eu-central-1")
@@ -208,7 +218,11 @@ def test_an_unparsable_aws_credentials_file_is_named_in_the_error(
 def test_the_documented_policy_allows_exactly_the_actions_used(
     front: S3Front, place: Access
 ) -> None:
-    """This covers single and multipart uploads, and abandoning, reading and deleting them."""
+    """This covers single and multipart uploads, and abandoning, reading and deleting them.
+
+    The policy comes from docs/reference/backups.md.  `front` is a proxy that records the IAM action
+    and the key of each request.
+    """
     target = target_of(place)
     for size in (1000, len(LARGE)):
         abandoned = target.prepare_upload("x.db", size=size, seconds=60.0)

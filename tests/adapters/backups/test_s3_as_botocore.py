@@ -60,7 +60,10 @@ def store() -> Iterator[str]:
 
 
 def test_a_part_is_sent_again_after_a_transient_s3_error(store: str) -> None:
-    """The error code decides, not the status.  Parts have an MD5 even at the largest part size."""
+    """The store refuses two PUTs with status 400 and these codes, which the client must retry.
+
+    PUTS has the Content-MD5 header of each attempt, even at the largest part size.
+    """
     PUTS.clear()
     REFUSALS[:] = ["RequestTimeout", "BadDigest"]
     upload = UploadTarget(means=Means.PUT, parts=(f"{store}/b/x",), part_bytes=s3.MAX_PART_BYTES)
@@ -99,7 +102,10 @@ def test_changed_keys_in_the_aws_credentials_file_are_used(store: str, aws: Path
 def test_aws_access_keys_rotated_during_an_upload_sign_the_next_request(
     store: str, aws: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Keys that a cron job writes expire after an hour, even during an upload."""
+    """Keys that a cron job writes expire after an hour, even during an upload.
+
+    RENEW_EVERY = 0 rereads the credentials for each request.  SIGNED_BY has each PUT's access key.
+    """
 
     def write_credentials(key: str) -> None:
         text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n"
@@ -132,7 +138,10 @@ def test_a_failed_credential_provider_is_reported_without_its_output(
 def test_a_session_token_is_renewed_if_it_would_expire_during_the_upload(
     store: str, aws: Path
 ) -> None:
-    """A presigned URL expires with the role's token that signed it."""
+    """A presigned URL expires with the role's token that signed it.
+
+    The first token lasts 30 min, which is enough for an upload of 20 min but not of 40 min.
+    """
     output = aws / "answer.json"
     (aws / "config").write_text(f"[default]\ncredential_process = cat {output}\n")
 

@@ -39,6 +39,10 @@ def place(aws):
 def test_the_buckets_region_is_discovered_once_and_reused_by_later_requests(
     aws, place, status, first
 ):
+    """The client is configured for us-east-1, and S3 answers the wrong region with `status`.
+
+    `aws.signatures` has the access key and region of each request.  Only one has the wrong region.
+    """
     aws.region = "eu-west-1"
     aws.wrong_region_status = status
     aws.objects[f"{CLUSTER}/old.db"] = b"old"
@@ -56,6 +60,7 @@ def test_the_buckets_region_is_discovered_once_and_reused_by_later_requests(
 
 
 def test_a_repeated_region_redirect_fails_with_advice_to_set_the_s3_endpoint(aws, place):
+    """S3 redirects even the right region.  The client stops after two requests (`signatures`)."""
     aws.region = "eu-west-1"
     aws.redirects_everything = True
     with pytest.raises(TargetFailed, match=r"region eu-west-1: set .*-backup-s3-endpoint"):
@@ -64,6 +69,7 @@ def test_a_repeated_region_redirect_fails_with_advice_to_set_the_s3_endpoint(aws
 
 
 def test_a_redirect_to_an_invalid_region_name_fails_the_request(aws, place):
+    """The stand-in for S3 answers 301, and names `aws.region` as the bucket's region."""
     aws.region = "not.a.region"
     with pytest.raises(TargetFailed, match="refused with 301"):
         target_of(place).files()
@@ -97,6 +103,11 @@ def add_logs(aws, log, backups, kept):
 
 
 def test_listing_among_many_deleted_change_logs_needs_few_requests_and_misses_nothing(aws, place):
+    """A versioned bucket still lists the folders of 2,000 change logs, but only four have files.
+
+    `kept` maps a log's number to its count of files, and one needs more than a page.
+    `aws.signatures` has one entry per request.
+    """
     log = ChangeLog(target_of(place))
     segments = add_logs(aws, log, 2000, kept={0: 1, 700: PAGE + 1, 701: 2, 1300: 3})
     folders = list(log.folders())
@@ -105,17 +116,26 @@ def test_listing_among_many_deleted_change_logs_needs_few_requests_and_misses_no
 
 
 def test_the_change_log_of_a_lost_backup_is_found_among_many_deleted_change_logs(aws, place):
+    """Of 500 listed log folders, only number 495 has a file, which ends at revision 496.
+
+    The catalogue has no backup that points to it.  `aws.signatures` has one entry per request.
+    """
     log = ChangeLog(target_of(place))
     add_logs(aws, log, 500, kept={495: 1})
     view = RepositoryView(Catalogue(read_at=0.0), log)
     assert view.log_of_cluster(CLUSTER_ID).end().revision == 496
 
+    # Replace every object with a delete marker.
     aws.objects = dict.fromkeys(aws.objects)
     assert view.log_of_cluster(CLUSTER_ID).end().revision == 0
     assert len(aws.signatures) < 20
 
 
 def test_listing_falls_back_to_single_folders_if_s3_times_out_on_many_delete_markers(aws, place):
+    """S3 answers 504 if a listing must skip more than `max_markers` delete markers.
+
+    Each of the 20 folders has one marker, so at 1 only single folders can be listed, and at 0 none.
+    """
     log = ChangeLog(target_of(place))
     segments = add_logs(aws, log, 20, kept={7: 1})
     aws.max_markers = 1

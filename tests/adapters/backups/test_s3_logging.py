@@ -11,6 +11,7 @@ from tests.adapters.locator.servers import Server
 
 
 def test_the_session_token_is_not_logged(caplog):
+    """The server is not S3, so the listing fails, but only after a signed request was sent."""
     caplog.set_level("DEBUG")
     keys = Credentials("key", "secret-key", "secret-token")
     with closing(Server({})) as server:

@@ -46,6 +46,10 @@ def test_delete_folder_rejects_anything_but_a_subfolder_name(place: Access) -> N
 
 
 def test_hdfs_does_not_list_a_file_that_is_being_written(tmp_path: Path) -> None:
+    """The server creates the file, and stalls its upload until `heal`.
+
+    The listing omits it meanwhile.  A write that the server rejects leaves no file behind.
+    """
     with file_server(tmp_path, WebHdfsHandler) as server, ThreadPoolExecutor(1) as pool:
         place = access(f"hdfs://etcd@{server.url.removeprefix('http://')}/etcd")
         server.faults.suffix, server.faults.stall_after = ".seg", 0
@@ -75,7 +79,11 @@ def test_requests_for_a_subfolder_pick_up_rotated_credentials(tmp_path: Path) ->
 def test_change_log_segments_are_stored_outside_the_s3_prefix_of_the_clusters_backups(
     proxied_s3: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Released versions list every key with the cluster's prefix."""
+    """Released versions list every key with the cluster's prefix.
+
+    The segments still stay below the target's own prefix.  `front` records each request, and
+    deleting three files in batches of two takes two requests.
+    """
     target, front = proxied_s3
     monkeypatch.setattr(s3, "_DELETED_AT_ONCE", 2)
     target.files()
@@ -110,6 +118,7 @@ def test_many_change_log_folders_on_s3_are_listed_with_one_request(
 def test_delete_folder_works_on_an_s3_store_without_bulk_delete(
     proxied_s3: tuple[Target, S3Front],
 ) -> None:
+    """This store rejects bulk deletes, and answers 403 instead of 404 for a missing key."""
     target, front = proxied_s3
     front.quirks.hides_missing = front.quirks.deletes_singly = True
     target.below(LOG).write("1.seg", b"segment")

@@ -151,6 +151,11 @@ def test_clusters_that_share_backup_storage_do_not_see_each_others_files(
 def test_large_snapshots_are_uploaded_to_s3_in_parts(
     target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Parts have 5 MiB.
+
+    URLs are prepared for twice the 11 MiB, which makes 5, and 3 are used.  The file is listed only
+    after `finish`.
+    """
     monkeypatch.setattr(s3, "ONE_PART_BYTES", 1)
     monkeypatch.setattr(s3, "SMALLEST_PARTS", 5 * 1024 * 1024)
     sent = snapshot_like(11 * 1024 * 1024)
@@ -178,6 +183,7 @@ def write_error(place: Access) -> str:
 
 
 def test_wrong_credentials_are_refused_and_not_shown_in_the_error(place: Access) -> None:
+    """A file:// target has no credentials, so it gets a folder that cannot be created instead."""
     host = place.url.host
     url, *secrets = {
         "s3": (str(place.url), f"{KEY}:planted-wrong"),
@@ -234,6 +240,10 @@ def test_the_error_for_http_409_advises_creating_the_clusters_backup_folder() ->
 
 
 def test_an_unparsable_index_is_an_error_and_is_not_overwritten(tmp_path: Path) -> None:
+    """HTTP cannot list a folder, so the target keeps an index and a copy of it.
+
+    Both are damaged.
+    """
     with PLACES["http"](tmp_path) as place:
         target = target_of(place)
         target.write("a.json", b"one")
@@ -267,6 +277,7 @@ def test_a_forbidden_manifest_does_not_hide_other_backups(tmp_path: Path) -> Non
             (old.name,),
         )
         assert catalogue.unfinished == ()
+        # Every manifest's name ends like this, so the server now refuses all of them.
         server.faults.suffix = "-e1.json"
         with pytest.raises(TargetFailed, match="403"):
             BackupRepository(target, CLUSTER, wall_clock=lambda: NOW).catalogue()
@@ -277,6 +288,7 @@ def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog)
     repository = BackupRepository(target, CLUSTER, wall_clock=lambda: NOW)
     for _ in range(3):
         manifest = back_up(target, repository, snapshot_like(2000))
+        # The clock stands still, so only a listing makes the next backup get another name.
         repository.catalogue()
         target.write(f"{manifest.name}.json", b"{")
     caplog.clear()
@@ -286,7 +298,10 @@ def test_backups_that_are_ignored_are_logged_in_one_line(target: Target, caplog)
 
 @pytest.mark.parametrize("damaged_content", [None, b"[", b"<html>"])
 def test_a_lost_or_damaged_index_is_rebuilt(tmp_path: Path, damaged_content: bytes | None) -> None:
-    """No backup is forgotten after a manual cleanup or a full disk."""
+    """No backup is forgotten after a manual cleanup or a full disk.
+
+    HTTP cannot list a folder, so the target keeps an index, and a copy to rebuild it from.
+    """
     with PLACES["http"](tmp_path) as place:
         target_of(place).write("a.json", b"one")
         index = next(tmp_path.glob("*index.json"))
@@ -318,6 +333,7 @@ def test_a_restore_delivers_the_uploaded_bytes_and_rejects_a_truncated_backup(
             name=newest.name,
             reason="is damaged: its integrity hash is missing or wrong",
         )
+        # Ask for the latest backup again, but skip the damaged one.
         assert restore_port.assert_restorable(None, newest.name).name == older.name
 
 

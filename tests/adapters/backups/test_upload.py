@@ -114,7 +114,10 @@ def prepare_upload(server: FileServer) -> tuple[Target, UploadTarget]:
 def test_etcds_own_tool_accepts_the_uploaded_snapshot(
     kind: str, etcd: EtcdCluster, uploader: Uploader, tmp_path: Path
 ) -> None:
-    """The snapshot has the last revision, and the reported size and hash."""
+    """The snapshot has the last revision, and the reported size and hash.
+
+    The fixture has put VALUES values of 512 KiB into a new etcd, which starts at revision 1.
+    """
     with PLACES[kind](tmp_path / "place") as place:
         target = target_of(place)
         upload = target.prepare_upload(FILE, size=VALUES << 19, seconds=60.0)
@@ -141,7 +144,10 @@ def test_etcds_own_tool_accepts_the_uploaded_snapshot(
 def test_a_lagging_member_catches_up_before_its_snapshot(
     version: str, uploader: Uploader, server: FileServer, tmp_path: Path
 ) -> None:
-    """The cluster has users, and later an alarm under which etcd refuses every read."""
+    """The follower is frozen during VALUES puts, but its snapshot must have the last revision.
+
+    This works with authentication, and under a CORRUPT alarm, when etcd refuses every read.
+    """
     with etcd_cluster(version, 3, tmp_path / "e") as cluster:
         leader = cluster.leading()
         follower = next(member for member in cluster.members if member is not leader)
@@ -210,6 +216,7 @@ def test_parts_have_the_size_that_the_upload_target_specifies(
 def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recovers(
     etcd: EtcdCluster, uploader: Uploader, server: FileServer, fault: str, amount: int, reason: str
 ) -> None:
+    """`amount` is the HTTP status for "refuse", and otherwise the bytes before the fault."""
     target, upload = prepare_upload(server)
     setattr(server.faults, fault, amount)
     uploader.send(etcd, upload, idle_seconds=3.0 if fault == "stall_after" else TIMEOUT)
@@ -217,6 +224,7 @@ def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recove
     assert reason in message
     assert FILE not in server.stored()
     target.abandon(FILE, upload)
+    # These values turn the fault off.
     setattr(server.faults, fault, 0 if fault == "refuse" else -1)
     _, upload = prepare_upload(server)
     uploader.send(etcd, upload)
@@ -225,7 +233,10 @@ def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recove
 
 
 def test_the_response_to_a_large_upload_may_exceed_the_idle_timeout(server: FileServer) -> None:
-    """Some servers first copy the whole file to another disk or store."""
+    """Some servers first copy the whole file to another disk or store.
+
+    The idle timeout grows with the size, so 80 MiB may wait 2 s despite a limit of 1 s.
+    """
     _, upload = prepare_upload(server)
     server.faults.response_delay = 2.0
     size = 80 * 1024 * 1024
@@ -257,6 +268,7 @@ def test_a_stalled_upload_blocks_a_second_upload_and_can_be_stopped(
     uploader.send(etcd, upload, name="another")
     assert "an earlier backup" in uploader.assert_failed()
     uploader.port.submit(StopBackup(name=NAME))
+    # Skip the result of StopBackup.  The stopped upload then reports its failure.
     uploader.next_result()
     assert uploader.assert_failed()
     assert FILE not in server.stored()
@@ -266,6 +278,7 @@ def test_a_stalled_upload_blocks_a_second_upload_and_can_be_stopped(
 def test_a_snapshot_too_large_for_the_target_is_not_sent(
     etcd: EtcdCluster, uploader: Uploader, server: FileServer
 ) -> None:
+    """The upload has a single part, so the target accepts only 1,000 bytes."""
     _, upload = prepare_upload(server)
     uploader.send(etcd, evolve(upload, part_bytes=1000))
     assert "more than the target accepts" in uploader.assert_failed()
@@ -319,6 +332,7 @@ def send_saved(uploader: Uploader, upload: UploadTarget, kept: Kept) -> None:
 def test_a_snapshot_saved_in_the_sandbox_is_uploaded_without_a_running_etcd(
     uploader: Uploader, server: FileServer
 ) -> None:
+    """`save_in_sandbox` describes the file as revision 7, term 3.  etcd's URL is a closed port."""
     target, upload = prepare_upload(server)
     kept = save_in_sandbox(uploader, snapshot_like(1_000_000))
     send_saved(uploader, upload, kept)

@@ -26,6 +26,7 @@ def create_keys(keys: KeyClient, texts: dict[bytes, bytes]) -> None:
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
+    """After puts, deletes and a compaction, the snapshot has the same keys as the live etcd."""
     rng = random.Random(version)
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster:
         gateway = Gateway(cluster.members[0].client_url, REQUEST_TIMEOUT)
@@ -45,6 +46,7 @@ def test_a_snapshot_is_read_as_etcd_reads_it(tmp_path, version):
             for prefix in (b"/", b"/3/", b"/5/", b"/none/"):
                 entries = list(database.newest(prefix))
                 assert entries == list(keys.read_prefix(prefix))
+        # `entries` is left from the last prefix, /none/.
         assert len(entries) == 0
 
 

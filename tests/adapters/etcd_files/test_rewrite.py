@@ -25,6 +25,10 @@ pytestmark = pytest.mark.real
 
 
 def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(snapshot, tmp_path):
+    """Both rewrites extend the snapshot to revision 59, and must give the same bytes.
+
+    The second gets repeated revisions, overwrites a larger file, and has an exact size limit.
+    """
     first, second = tmp_path / "first", tmp_path / "second"
     second.write_bytes(bytes(10**6))
     written = rewrite(snapshot, first, map(put_revision, range(SNAPSHOT_REVISION + 1, 60)))
@@ -33,6 +37,7 @@ def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(sn
         rewrite(snapshot, second, map(put_revision, overlapping), max_bytes=written.size) == written
     )
     content = second.read_bytes()
+    # The fields are the revision, size, SHA-256, whether it was compacted, and guessed TTLs.
     assert written == (59, len(content), hashlib.sha256(content).hexdigest(), False, {})
     assert first.read_bytes() == content
     assert first.stat().st_mode & 0o777 == second.stat().st_mode & 0o777 == 0o600
@@ -41,6 +46,7 @@ def test_rewriting_a_snapshot_is_deterministic_and_gives_a_file_with_mode_600(sn
 def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limit(
     snapshot, tmp_path
 ):
+    """Every revision overwrites the same key with 5,000 bytes, so compaction removes most data."""
     revisions, path = (
         [put_revision(n, size=5000) for n in range(SNAPSHOT_REVISION + 1, 90)],
         tmp_path / "new",
@@ -48,6 +54,7 @@ def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limi
     whole = rewrite(snapshot, path, revisions)
     small = rewrite(snapshot, path, iter(revisions), max_bytes=whole.size - 1)
     content = path.read_bytes()
+    # The fields are the revision, size, SHA-256, whether it was compacted, and guessed TTLs.
     assert small == (89, len(content), hashlib.sha256(content).hexdigest(), True, {})
     assert small.size < whole.size / 3
     assert list(tmp_path.iterdir()) == [path]
@@ -66,6 +73,10 @@ def test_a_rewritten_snapshot_is_compacted_only_if_it_would_exceed_the_size_limi
 def test_rewriting_a_snapshot_fails_and_names_the_revision_that_is_missing(
     snapshot, tmp_path, revisions, until, missing
 ):
+    """The snapshot ends at revision 41, and `until=0` means no limit.
+
+    A revision without changes counts as missing.
+    """
     with pytest.raises(MissingRevision, match=f"revision {missing} "):
         rewrite(snapshot, tmp_path / "new", revisions, until=until)
     assert not list(tmp_path.iterdir())
@@ -75,6 +86,11 @@ def test_rewriting_a_snapshot_fails_and_names_the_revision_that_is_missing(
 def test_rewriting_a_snapshot_ignores_change_log_errors_beyond_the_requested_revision(
     snapshot, tmp_path, error
 ):
+    """The log raises `error` after revision `last`.
+
+    Only a rewrite without `until` reads that far.
+    """
+
     def revisions(last):
         yield from map(put_revision, range(SNAPSHOT_REVISION + 1, last + 1))
         raise error
@@ -94,7 +110,11 @@ def test_rewriting_a_snapshot_in_place_is_refused(snapshot):
 
 
 def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_path):
-    """There are more leases than the writer holds in memory."""
+    """Each pair is a lease ID and the TTL that a put logged, where 0 means unknown.
+
+    Lease 1 has a TTL of 1000 in the snapshot, and that of lease 2 is never known.  `many` has more
+    leases than the writer holds in memory.
+    """
     many = [(lease, 77) for lease in range(10, 12_000)]
     leases = [(1, 0), (2, 0), (3, 5), (4, 5), (5, 0), (2**64 - 1, 9), *many, (3, 0), (4, 6), (5, 7)]
     revisions = (
@@ -105,13 +125,18 @@ def test_a_rewritten_snapshot_gives_each_lease_its_last_known_ttl(snapshot, tmp_
     with Database(tmp_path / "new") as database:
         stored = [Message(value) for _, value in database.reader.entries(b"lease")]
     expected = [(1, 1000), (2, FALLBACK_TTL_SECONDS), (3, 5), (4, 6), (5, 7), *many, (2**64 - 1, 9)]
+    # Fields 1 and 2 of etcd's stored lease are its ID and its TTL.
     assert [(message.get_int(1), message.get_int(2)) for message in stored] == expected
 
 
 def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_guess(
     snapshot, tmp_path
 ):
-    """Lease 1 has a former TTL, 3 becomes known, and 4 loses its key."""
+    """Each put is a key, a lease ID and a TTL, where 0 means no lease or an unknown TTL.
+
+    Lease 1 gets its TTL of 1000 from the snapshot, and lease 2 the fallback.  The TTL of lease 3
+    becomes known, and lease 4 loses its key, so neither is reported.
+    """
     puts = [(b"a", 1, 0), (b"b", 2, 0), (b"c", 3, 0), (b"d", 3, 9), (b"e", 4, 0), (b"e", 0, 0)]
     revisions = (
         put_revision(n, key, 1, lease, ttl)
@@ -126,6 +151,7 @@ def test_rewriting_a_snapshot_reports_the_leases_in_use_whose_ttl_it_had_to_gues
 
 @given(st.data())
 def test_a_damaged_snapshot_is_rejected_and_not_rehashed(snapshot, data):
+    """A byte is changed or the file is cut.  It is rejected as the source of data and of users."""
     content = bytearray(snapshot.read_bytes())
     at = data.draw(st.integers(0, len(content) - 1))
     if data.draw(st.booleans()):
@@ -153,7 +179,10 @@ def test_a_damaged_snapshot_is_rejected_and_not_rehashed(snapshot, data):
     )
 )
 def test_a_damaged_snapshot_with_a_valid_checksum_causes_no_unexpected_exception(snapshot, changes):
-    """etcd also hashes a database that was damaged on a member's disk."""
+    """etcd also hashes a database that was damaged on a member's disk.
+
+    The last 32 bytes are the hash, which the test recomputes.  Only NotReadable may be raised.
+    """
     content = bytearray(snapshot.read_bytes()[:-32])
     for page, offset, garbage in changes:
         at = (page * 4096 + offset) % len(content)
@@ -187,6 +216,10 @@ print((peak() - before) * 1024)
 
 
 def test_rewriting_uses_less_memory_than_half_the_file_size(snapshot, tmp_path):
+    """The child process rewrites a snapshot with 20,000 puts of 2 KB, and then compacts it.
+
+    It prints by how many bytes its peak memory grew.  "second" is the compacted file.
+    """
     command = [
         sys.executable,
         "-c",

@@ -148,6 +148,11 @@ def assert_restores(version, path, record: Record, revision, compacted, ttls) ->
     choice=4,
 )
 def test_any_history_is_restored_exactly(version, before, after, bumped, choice):
+    """A real etcd runs the steps `before` and `after`, and a snapshot is saved after each list.
+
+    `assert_restores` starts etcd from a rewritten snapshot, and compares its keys, hash and leases
+    with those in `record`.  `choice` picks the revision.  `bumped` starts from a restored cluster.
+    """
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         early, late, seed = folder / "early.db", folder / "late.db", None
@@ -174,6 +179,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         def choose_revision(oldest: int) -> int:
             return oldest + choice % (last + 1 - oldest)
 
+        # Extend the early snapshot with the recorded revisions.
         until, path = choose_revision(read_snapshot_facts(early).revision), folder / "forwards.db"
         assert rewrite(early, path, record.revisions, until=until).revision == until
         compacted = min(
@@ -181,6 +187,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
         )
         assert_restores(version, path, record, until, compacted, ttls)
 
+        # Roll the late snapshot back, which is possible only as far as its compaction.
         compacted = read_snapshot_facts(late).compacted
         until, path = choose_revision(max(1, compacted)), folder / "backwards.db"
         assert rewrite(late, path, until=until).revision == until
@@ -190,6 +197,7 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
                 rewrite(late, path, record.revisions, until=compacted - 1)
             assert refused.value.oldest == compacted
 
+        # A size limit of one byte forces the rewrite to compact.
         path = folder / "compacted.db"
         assert rewrite(early, path, iter(record.revisions), max_bytes=1).compacted
         assert read_snapshot_facts(path)[:2] == (last, last)
@@ -197,7 +205,11 @@ def test_any_history_is_restored_exactly(version, before, after, bumped, choice)
 
 
 def test_etcd_can_compact_a_rewritten_snapshot_with_many_pages(tmp_path, version):
-    """A branch page has 120 leaves, and each of these values takes a leaf."""
+    """A branch page has 120 leaves, and each of these values takes a leaf.
+
+    So 121 keys, at revisions 2 to 122, need a second branch page.  Fields 1 and 2 of a Put are the
+    key and the value.
+    """
     with running(version, tmp_path / "empty") as etcd:
         empty = etcd.save(tmp_path / "empty.db")
     rewrite(empty, tmp_path / "new.db", (put_revision(n, b"%d" % n, 20_000) for n in range(2, 123)))
@@ -209,6 +221,10 @@ def test_etcd_can_compact_a_rewritten_snapshot_with_many_pages(tmp_path, version
 
 
 def test_a_rewritten_snapshot_can_take_its_etcd_users_from_another_snapshot(tmp_path, version):
+    """Authentication is off in the early snapshot and on in the late one.
+
+    Each result has the data of its source, and the users of `users_from`.
+    """
     root, path = "root:secret", tmp_path / "new.db"
     with running(version, tmp_path / "source") as source:
         etcdctl(version, source.url, "put", "key", "early")

@@ -52,6 +52,7 @@ def fetch(uri: str, method: str = "GET") -> tuple[int, http.client.HTTPMessage, 
 
 
 def test_a_file_is_served_under_its_hash(server: ArtifactServer) -> None:
+    """The fixture serves BIG as "etcd", and SMALL as "etcd-mesos executor"."""
     for name, content in (("etcd", BIG), ("etcd-mesos executor", SMALL)):
         sha256 = hashlib.sha256(content).hexdigest()
         assert server.sha256(name) == sha256
@@ -88,7 +89,10 @@ def test_a_path_that_names_no_artifact_gets_a_one_line_404(
 def test_changing_the_file_on_disk_does_not_change_the_artifact(
     server: ArtifactServer, files: dict[str, Path], change: str
 ) -> None:
-    """An upgrade may replace the file before or during a download."""
+    """An upgrade may replace the file before or during a download.
+
+    BIG is the file's original content, 25 MiB.
+    """
     path = files["etcd"]
     with DIRECT.open(server.uri("etcd", "127.0.0.1"), timeout=60) as download:
         first_bytes = download.read(1000)
@@ -110,6 +114,7 @@ def test_changing_the_file_on_disk_does_not_change_the_artifact(
 
 
 def test_a_stalled_download_does_not_block_concurrent_downloads(server: ArtifactServer) -> None:
+    """The first download is opened but never read, and BIG (25 MiB) exceeds the socket buffers."""
     uri = server.uri("etcd", "127.0.0.1")
     with DIRECT.open(uri, timeout=60), ThreadPoolExecutor(8) as agents:
         bodies = list(agents.map(lambda _: fetch(uri)[2], range(8)))
@@ -147,6 +152,7 @@ def test_close_aborts_a_download_in_progress(server: ArtifactServer) -> None:
 def test_closing_the_artifact_server_leaks_no_file_descriptors(
     files: dict[str, Path], tmp_path: Path
 ) -> None:
+    """The server holds an open temporary copy of each of the two files until it is closed."""
     before = open_files()
     server = ArtifactServer(files, "127.0.0.1", 0)
     assert len(open_files()) == len(before) + 2
@@ -200,6 +206,7 @@ def test_failing_to_copy_an_artifact_to_the_temporary_folder_is_a_retryable_erro
 def test_without_a_writable_temporary_folder_the_error_suggests_tmpdir(
     files: dict[str, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The only candidate for a temporary folder is /proc, where no file can be created."""
     monkeypatch.setattr(tempfile, "tempdir", None)
     monkeypatch.setattr(tempfile, "_candidate_tempdir_list", lambda: ["/proc"])
     with pytest.raises(Unavailable, match=r"to a temporary folder: .*: set TMPDIR"):

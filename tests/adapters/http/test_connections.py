@@ -89,6 +89,7 @@ def log_messages(caplog: pytest.LogCaptureFixture) -> list[str]:
 
 def test_idle_connections_do_not_lock_out_a_tls_client(identity, caplog, monkeypatch) -> None:
     """Connections count before the handshake, and the oldest are closed to make room."""
+    # Reset the warning's rate limit, which earlier tests may have used up.
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with run_server(identity.server_context()) as server, contextlib.ExitStack() as stack:
         idle_clients = [stack.enter_context(connect(server)) for _ in range(MAX_CONNECTIONS + 40)]
@@ -100,7 +101,11 @@ def test_idle_connections_do_not_lock_out_a_tls_client(identity, caplog, monkeyp
 
 
 def test_a_flood_of_handshakes_rejects_only_proxies_and_clients_that_have_disconnected(identity):
-    """The clients are all in the kernel's queue before the server accepts the first."""
+    """The clients are all in the kernel's queue before the server accepts the first.
+
+    Proxies identify themselves by ALPN, and only MAX_HANDSHAKES of them are accepted.  The operator
+    behind them is accepted too, but the client that has already closed is not.
+    """
     as_proxy = evolve(identity, protocols=("http/1.1", TLS_PROTOCOL))
     with contextlib.ExitStack() as stack:
         listening = socket.create_server((HOST, 0))
@@ -133,6 +138,10 @@ def test_a_flood_of_handshakes_rejects_only_proxies_and_clients_that_have_discon
 
 
 def test_a_pool_needs_a_new_handshake_only_for_a_new_identity(identity) -> None:
+    """/port returns the client's TCP port, so equal ports mean a reused connection.
+
+    An equal copy of the identity reuses it, and a changed certificate does not.
+    """
     with run_server(identity.server_context()) as server, contextlib.closing(Pool()) as pool:
 
         def client_port(current: Identity) -> bytes:
@@ -156,6 +165,8 @@ def test_an_unfinished_handshake_is_closed_after_the_request_timeout(identity) -
 
 
 def test_lack_of_descriptors_is_logged_once_and_the_server_recovers(caplog, monkeypatch) -> None:
+    """The open file limit is lowered to the lowest free descriptor, so every accept fails."""
+    # Reset the warning's rate limit, which earlier tests may have used up.
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
     with run_server(None) as server, contextlib.ExitStack() as stack:

@@ -34,7 +34,7 @@ def get_body(url, **options):
 
 
 def trickling_handler(prefix):
-    """Return a handler that sends `begin`, and then single bytes forever."""
+    """Return a handler that sends `prefix`, and then single bytes forever."""
 
     def serve(connection):
         connection.recv(65536)
@@ -64,6 +64,7 @@ def with_tls(serve):
 )
 @pytest.mark.parametrize("scheme", ["http", "https"])
 def test_the_total_timeout_ends_a_trickling_response(scheme, prefix, message, monkeypatch):
+    """The server sends `prefix`, and then a byte every 50 ms, in a header or in the body."""
     monkeypatch.setenv("SSL_CERT_FILE", str(CERTIFICATE))
     serve = trickling_handler(prefix)
     with peer(with_tls(serve) if scheme == "https" else serve) as url:
@@ -95,7 +96,10 @@ def test_an_unresponsive_address_leaves_time_for_the_next_address(monkeypatch):
 
 
 def test_the_address_that_last_worked_is_tried_first(monkeypatch):
-    """An address that drops packets would otherwise cost seconds on every request."""
+    """An address that drops packets would otherwise cost seconds on every request.
+
+    The name "there" resolves to two addresses, and the server listens only on the second.
+    """
     tried = []
 
     class RecordingSocket(socket.socket):
@@ -115,14 +119,21 @@ def test_the_address_that_last_worked_is_tried_first(monkeypatch):
 
 
 def test_an_unroutable_address_does_not_mask_the_real_error(monkeypatch):
-    """An example is a host's IPv6 address on an IPv4-only network."""
+    """An example is a host's IPv6 address on an IPv4-only network.
+
+    The name "ended" resolves to both addresses.  The first refuses, and the second has no route.
+    """
     with name_servers(monkeypatch, ended=["127.0.0.1", "fe80::1"]):
         with pytest.raises(NotConnected, match=r"^connection refused$"):
             get_body(f"http://ended:{free_port()}/")
 
 
 def test_dns_lookups_resume_after_a_resolver_thread_failed_to_start(monkeypatch):
-    """Otherwise a server that has moved would be unreachable until the next restart."""
+    """Otherwise a server that has moved would be unreachable until the next restart.
+
+    The name "moving" resolves to 127.0.0.1, and later to 127.0.0.2.  While no thread can start, the
+    last known address is used.
+    """
 
     def refuse(_thread):
         raise RuntimeError("can't start new thread")
@@ -181,6 +192,7 @@ def keepalive_timers(port):
     ],
 )
 def test_a_truncated_oversized_or_non_http_response_fails(raw_response, error_type):
+    """`get_body` accepts at most 1,000 bytes.  A cut response is RequestFailed, not BadResponse."""
     with peer(answering(raw_response)) as url:
         with pytest.raises(error_type) as caught:
             get_body(url)

@@ -137,6 +137,7 @@ def test_the_port_is_free_after_close() -> None:
 
 
 def test_close_lets_a_short_response_finish(server: HttpServer) -> None:
+    """The handler of /slow sets ARRIVED, and responds with "late" after 0.3 s."""
     with closing(http.client.HTTPConnection("127.0.0.1", server.port, timeout=60)) as client:
         ARRIVED.clear()
         client.request("GET", "/slow")
@@ -218,6 +219,10 @@ def read_until_closed(client: socket.socket) -> bytes:
 def test_an_unfinished_request_is_disconnected(
     short_timeout_server: HttpServer, sent: bytes
 ) -> None:
+    """The server's timeout is 1 s.
+
+    `read_until_closed` raises if the connection stays open 60 s.
+    """
     with connect(short_timeout_server) as client:
         client.sendall(sent)
         read_until_closed(client)
@@ -258,6 +263,7 @@ def test_a_client_that_does_not_read_its_response_is_disconnected() -> None:
 def test_a_streaming_response_does_not_time_out_while_the_client_keeps_reading(
     short_timeout_server: HttpServer,
 ) -> None:
+    """The server's timeouts are 1 s, and /endless streams "tick" lines forever."""
     with get(short_timeout_server, "/endless") as response:
         deadline = time.monotonic() + 2.5
         while time.monotonic() < deadline:
@@ -268,6 +274,7 @@ def test_idle_connections_do_not_lock_out_an_active_client(
     server: HttpServer, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The connections that were idle longest are closed, and that is logged once."""
+    # Reset the warning's rate limit, which earlier tests may have used up.
     monkeypatch.setattr(LimitedListener, "_said_at", -WARNING_INTERVAL_SECONDS)
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(connect(server)) for _ in range(MAX_CONNECTIONS + 50)]
@@ -283,9 +290,10 @@ def test_idle_connections_do_not_lock_out_an_active_client(
 def test_evicting_the_oldest_client_at_the_connection_limit_is_configurable(
     protects_responses: bool,
 ) -> None:
-    """File downloads are protected.
+    """All connections are busy with /halting, a response that starts and never ends.
 
-    Event streams are not, because the new client may be a supervisor's liveness check.
+    With `protects_responses`, as for downloads, a new client is turned away.  Without it, as for
+    event streams, the oldest client is evicted, because the new one may be a liveness check.
     """
     timeouts = ClientTimeouts(request=60.0, stall=60.0, protects_responses=protects_responses)
     server = HttpServer(app(), "127.0.0.1", 0, timeouts=timeouts)

@@ -8,6 +8,10 @@ from etcdmesos.adapters.http.listen_socket import listen, reserve_port
 
 
 def test_a_reserved_port_is_never_free_before_its_server_listens():
+    """After `shutdown`, the reservation no longer listens, but still keeps others from binding.
+
+    Only `listen`, which sets SO_REUSEADDR, can then take the port.
+    """
     with reserve_port("127.0.0.1", 0) as reservation:
         address = reservation.getsockname()
         reservation.shutdown(socket.SHUT_RD)

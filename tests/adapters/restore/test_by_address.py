@@ -20,7 +20,11 @@ SNAPSHOT = snapshot_like(300_000)
 
 @pytest.mark.parametrize("kind", sorted(PLACES.keys() - {"file"}))
 def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path) -> None:
-    """The scheduler needs no backup target of its own."""
+    """The scheduler needs no backup target of its own.
+
+    Its own cluster is "mine", and the backups belong to CLUSTER.  Once the newest is damaged,
+    skipping it selects the older one.
+    """
     with PLACES[kind](tmp_path / "place") as place:
         backups = BackupCreator(target_of(place))
         older, newer = backups.add(snapshot_like(1000)), backups.add(SNAPSHOT, revision=9)
@@ -49,7 +53,10 @@ def test_another_clusters_backup_is_found_and_fetched(kind: str, tmp_path: Path)
 
 
 def test_checking_a_backup_url_reports_malformed_s3_credentials(tmp_path: Path) -> None:
-    """The URL may arrive through the admin interface, long after startup."""
+    """The URL may arrive through the admin interface, long after startup.
+
+    The secret "planted" lacks the colon of KEY:SECRET.
+    """
 
     def open_url(folder: str) -> Target:
         return target_of(access(folder, "planted"))

@@ -35,6 +35,11 @@ def logged_keys(path: Path) -> set[int]:
 def test_changes_buffered_in_memory_can_be_replayed_while_the_backup_target_hangs(
     snapshot, tmp_path
 ) -> None:
+    """The scheduler holds revisions 21 to 90 in memory, each of which puts the key log/N.
+
+    The snapshot is compacted at 20.  With the size limit `largest=1`, the result is compacted at
+    90.
+    """
     released, before = threading.Event(), snapshot.read_bytes()
 
     def open_hanging_target() -> Target:
@@ -42,6 +47,7 @@ def test_changes_buffered_in_memory_can_be_replayed_while_the_backup_target_hang
         raise TargetFailed("timed out")
 
     with run_changes_port(open_hanging_target, log_segment(20, 90, size=100_000)) as driver:
+        # This command hangs on the target until `released` is set.
         driver.port.submit(FindStoredChanges(cluster_id=CLUSTER_ID, after=SNAPSHOT_REVISION))
         changes = driver.execute(FindChanges(cluster_id=CLUSTER_ID, after=SNAPSHOT_REVISION)).found
         assert (changes.last, changes.end, changes.stored) == (90, 90, False)
@@ -61,6 +67,11 @@ def test_changes_buffered_in_memory_can_be_replayed_while_the_backup_target_hang
 def test_a_snapshots_newest_writes_are_kept_unless_the_change_log_contradicts_them(
     snapshot, tmp_path, agrees_until, log_end, expected_revision
 ) -> None:
+    """The snapshot "tail" ends at revision 70, but agrees with the log only up to `agrees_until`.
+
+    The log puts the key log/N at revision N, up to `log_end`.  The snapshot's contradicting writes
+    are log/1000+N, and none of them may remain.
+    """
     replaced = (put_revision(n, b"log/%d" % (1000 + n), 1) for n in range(agrees_until + 1, 71))
     rewrite(
         snapshot,
@@ -77,6 +88,11 @@ def test_a_snapshots_newest_writes_are_kept_unless_the_change_log_contradicts_th
 def test_change_log_entries_that_are_not_in_memory_are_read_from_the_backup_storage(
     snapshot, tmp_path
 ) -> None:
+    """The storage has revisions 31 to 70, memory has 66 to 90, and the snapshot ends at 41.
+
+    FindChanges looks only in memory.  `last` is how far the log continues the snapshot without a
+    gap, and `end` is its newest revision.  Another cluster's ID finds nothing.
+    """
     opener = store_backup_with_log(tmp_path / "target", log_segment(30, 50), log_segment(50, 70))
     with run_changes_port(opener, log_segment(65, 90)) as driver:
         changes = driver.execute(FindChanges(cluster_id=CLUSTER_ID, after=SNAPSHOT_REVISION)).found
@@ -98,6 +114,10 @@ def test_change_log_entries_that_are_not_in_memory_are_read_from_the_backup_stor
 def test_the_change_log_can_be_replayed_only_up_to_its_first_damaged_file(
     snapshot, tmp_path
 ) -> None:
+    """The log has files for revisions 31-50, 51-70 and 71-80, and the second is truncated.
+
+    `last` is how far it can be replayed, and `end` is its newest revision.
+    """
     opener = store_backup_with_log(
         tmp_path / "target", log_segment(30, 50), log_segment(50, 70), log_segment(70, 80)
     )
@@ -111,6 +131,7 @@ def test_the_change_log_can_be_replayed_only_up_to_its_first_damaged_file(
         assert f"{file.name} is damaged" in changes.damage
         with pytest.raises(SandboxError, match=file.name):
             driver.extend_snapshot(snapshot, 80, tmp_path)
+        # The failed attempt leaves nothing in its output folder.
         assert list((tmp_path / "reseed/2").iterdir()) == []
         assert logged_keys(driver.extend_snapshot(snapshot, 50, tmp_path)) == set(
             range(SNAPSHOT_REVISION + 1, 51)
@@ -122,6 +143,7 @@ def test_a_change_log_stream_is_rejected_if_truncated_corrupt_or_from_another_cl
     sent = b"".join(encode_stream("c1", revisions))
     blocks = (sent[at : at + 7001] for at in range(0, len(sent), 7001))
     assert tuple(decode_stream("c1", blocks)) == revisions
+    # Overwrite one byte at several offsets, near the start of the stream and deep in its data.
     changed = [sent[:at] + b"\xff" + sent[at + 1 :] for at in (0, 15, 16, 23, 5000)]
     for cluster_id, data in [
         ("c2", sent),

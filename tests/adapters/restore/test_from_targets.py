@@ -58,10 +58,12 @@ def backups_at(server: FileServer) -> BackupCreator:
 def test_a_transient_read_failure_does_not_mark_the_backup_damaged(
     server: FileServer, restore_port: PortDriver
 ) -> None:
+    """A cut download gives CommandFailed, which may be retried, and not BackupDamaged."""
     manifest = backups_at(server).add(CONTENT)
     server.faults.cut_reading_after = 1_000_000
     event = restore_port.check_backup()
     assert isinstance(event, CommandFailed)
+    # The storage's credentials contain this word.
     assert "planted" not in event.reason
     server.faults.heal()
     assert restore_port.assert_restorable().name == manifest.name
@@ -70,7 +72,7 @@ def test_a_transient_read_failure_does_not_mark_the_backup_damaged(
 def test_the_timeout_for_verifying_a_backup_grows_with_its_size(
     server: FileServer, restore_port: PortDriver
 ) -> None:
-    """The upload had more time too.  Otherwise a slow target would prevent the restore."""
+    """With a base timeout of 0 s, the check has only the time allowed for the backup's size."""
     manifest = backups_at(server).add(CONTENT)
     event = restore_port.execute(CheckBackup(source=Source(), origin="", refused=(), seconds=0.0))
     assert isinstance(event, BackupChecked)
@@ -107,16 +109,21 @@ def test_a_manifest_without_its_snapshot_is_a_damaged_backup(
     newest = backups.add(CONTENT)
     (file,) = server.folder.glob(f"*{newest.name}.db")
     file.unlink()
+    # In the first round the index still lists the file, and in the second it does not.
     for _ in range(2):
         event = restore_port.check_backup()
         assert isinstance(event, BackupDamaged)
         assert event.name == newest.name
         backups.target.delete(f"{newest.name}.db")
+    # Ask for the latest backup again, but skip the damaged one.
     assert restore_port.assert_restorable(None, newest.name).name == older.name
 
 
 def test_backups_copied_from_another_cluster_are_rejected(server: FileServer) -> None:
-    """Such backups must be restored by the original cluster's URL."""
+    """Such backups must be restored by the original cluster's URL.
+
+    The manifest names the cluster "demo", but the repository is that of "staging".
+    """
     backups = backups_at(server)
     backups.add(CONTENT)
     command = CheckBackup(source=Source(), origin="", refused=(), seconds=60.0)
@@ -128,6 +135,10 @@ def test_backups_copied_from_another_cluster_are_rejected(server: FileServer) ->
 def test_a_download_url_is_invalid_once_expired_or_replaced(
     server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
+    """Publishing again invalidates the first URL.
+
+    A URL with a changed character fails too.  `seconds` is the lifetime of a URL.
+    """
     backups_at(server).add(CONTENT)
     point = restore_port.assert_restorable()
     first = restore_port.publish(point)
@@ -177,6 +188,7 @@ def test_a_download_with_a_wrong_size_or_hash_leaves_no_file(
     changes: dict[str, object],
     reason: str,
 ) -> None:
+    """`changes` alters what the executor expects.  It downloads into the folder reseed/2."""
     backups_at(server).add(CONTENT)
     published = restore_port.publish(restore_port.assert_restorable())
     with pytest.raises(SandboxError, match=reason) as caught:
@@ -195,6 +207,7 @@ def test_a_backup_download_fails_if_it_is_cut_off_or_stalls_and_a_retry_succeeds
     with pytest.raises(SandboxError, match="ends after"):
         download(fetch_command(restore_port.publish(point)), tmp_path)
     server.faults.heal()
+    # `heal` has set the event that ends stalls, so clear it for the next one.
     server.faults.free.clear()
     server.faults.stall_reading = True
     with pytest.raises(SandboxError, match="no answer"):
@@ -206,6 +219,10 @@ def test_a_backup_download_fails_if_it_is_cut_off_or_stalls_and_a_retry_succeeds
 def test_a_backup_storage_error_reaches_the_executor_without_secrets(
     server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
+    """The scheduler relays the download with credentials that contain the word "planted".
+
+    The snapshot is deleted after its check, so the storage answers 404, and the relay 502.
+    """
     backups = backups_at(server)
     manifest = backups.add(CONTENT)
     point = restore_port.assert_restorable()
@@ -218,6 +235,7 @@ def test_a_backup_storage_error_reaches_the_executor_without_secrets(
 def test_a_cancelled_fetch_leaves_no_file(
     server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
+    """The download calls its last argument to check for cancellation.  It writes to reseed/2."""
     backups_at(server).add(CONTENT)
     published = restore_port.publish(restore_port.assert_restorable())
 

@@ -69,7 +69,11 @@ def save_snapshot(member: EtcdProcess, file: Path) -> None:
 def test_a_snapshot_file_or_data_directory_is_restorable_unless_damaged(
     member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
-    """Both have every write, and the saved directory is not modified."""
+    """Both have the member's 12 writes, so revision 13.
+
+    The saved directory is not modified.  The last helper damages the file and deletes the WAL, and
+    asserts that both are then rejected.
+    """
     file, data = tmp_path / "saved.db", tmp_path / "saved"
     save_snapshot(member, file)
     member.signal(signal.SIGTERM)
@@ -106,7 +110,10 @@ def test_a_source_that_the_schedulers_user_cannot_read_is_refused_with_a_remedy(
 def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
     member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
-    """The backup's details come from its manifest.  A file named `latest` takes precedence."""
+    """The backup's details come from its manifest.  A file named `latest` takes precedence.
+
+    BackupCreator writes the etcd version 3.5.30 into every manifest.
+    """
     file, folder = tmp_path / "saved.db", tmp_path / "last week" / CLUSTER
     save_snapshot(member, file)
     backups = BackupCreator(DirectoryTarget(folder))
@@ -131,9 +138,10 @@ def test_a_backup_in_a_local_folder_is_found_by_name_or_as_latest(
 def test_damaged_backups_in_a_folder_are_skipped_from_newest_to_oldest(
     member: EtcdProcess, restore_port: PortDriver, tmp_path: Path
 ) -> None:
-    """-restore-older also skips a damaged manifest.
+    """The newest backup has a damaged snapshot, and the next one a damaged manifest.
 
-    It stops after the oldest backup, or at once if `latest` is a file.
+    Extra arguments are backups to skip.  `assert_check_fails` returns the damaged one's path, or ""
+    if none is left.  If `latest` is itself a file, there is no older backup to try.
     """
     file, folder = tmp_path / "saved.db", tmp_path / CLUSTER
     save_snapshot(member, file)

@@ -60,6 +60,10 @@ def ignore_progress(_outcome):
 
 
 def test_deleted_and_changed_keys_are_restored(keys):
+    """Of the 500 keys in the backup, 251 were deleted, one was changed, and 248 are the same.
+
+    A key that is newer than the backup is deleted only with `delete_newer`.
+    """
     backup = {f"/orders/{n:04}": f"order {n}" for n in range(500)}
     current = {**{k: v for k, v in backup.items() if k > "/orders/0250"}, "/orders/0300": "changed"}
     others = {"/orders/new": "newer", "/others": "not asked for"}
@@ -86,7 +90,11 @@ def test_deleted_and_changed_keys_are_restored(keys):
 
 
 def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
-    """The write may come before its page is read, or between that read and the transaction."""
+    """A client writes two keys just before the restore's first transaction.
+
+    /001 has already been read by then, and /030 is on a later page.  `first` lists the skipped
+    keys.
+    """
     monkeypatch.setattr(paging, "PAGE_KEYS", 10)
     monkeypatch.setattr(backup_keys, "BATCH_KEYS", 5)
     backup = {f"/{n:03}": "old" for n in range(40)}
@@ -106,7 +114,11 @@ def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
 
 
 def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
-    """An expired lease cannot be restored.  A key keeps its current lease."""
+    """Both keys had lease 7 in the backup, which no longer exists.
+
+    Only /living exists now.  By default, /dead is restored without a lease, and /living is skipped
+    because it has one.  With `overwrite_leased`, it gets its old value and keeps its current lease.
+    """
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
@@ -126,6 +138,7 @@ def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
 
 
 def test_restoring_a_prefix_skips_keys_that_currently_have_a_lease(keys, cluster):
+    """Without their leases, /owner would be overwritten, and /lock deleted like /newer."""
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     for key in ("/lock", "/owner"):
@@ -138,6 +151,10 @@ def test_restoring_a_prefix_skips_keys_that_currently_have_a_lease(keys, cluster
 
 
 def test_a_key_that_gains_a_lease_during_the_restore_is_left_unchanged(keys, cluster):
+    """`lock` runs after the comparison and before the first write, and leases the key.
+
+    The restore would have overwritten /changed, created /missing and deleted /newer.
+    """
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     create_keys(keys, {"/changed": "held", "/newer": "held"})
@@ -176,7 +193,11 @@ def test_restoring_keys_succeeds_even_if_a_transactions_response_is_lost(keys, m
 
 
 def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
-    """A value that etcd already has is read on its own, even if it exceeds the page size."""
+    """etcd accepts 10 MiB, so /2 is reported.
+
+    /3 already matches, and /1 and /4 are restored.  The existing values of 7 MiB must be read
+    although they exceed the page size.
+    """
     mib = 1024 * 1024
     with etcd_cluster(VERSION, 1, tmp_path / "etcd", f"--max-request-bytes={10 * mib}") as cluster:
         keys = KeyClient([Gateway(cluster.members[0].client_url, REQUEST_TIMEOUT)])
@@ -194,6 +215,7 @@ def test_a_value_too_large_for_etcd_is_reported_and_the_rest_restored(tmp_path):
 
 
 def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
+    """The user may access only the prefix /orders/ and the key /app.  `exact` leaves out /app-2."""
     with etcd_cluster(VERSION, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         etcdctl(VERSION, url, "role", "add", "shop")
@@ -216,7 +238,11 @@ def test_a_user_needs_permissions_only_for_the_restored_keys(tmp_path):
 
 
 def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_size(keys, cluster):
-    """This also holds when a transaction finds that its values have grown since they were read."""
+    """This also holds when a transaction finds that its values have grown since they were read.
+
+    `sizes` has the size of each response from etcd.  `put_back` returns the keys that it skips,
+    here all, because `stale` claims that they do not exist.
+    """
     backup = {f"/{n:03}": "old" for n in range(100)}
     large = "x" * 200_000
     for key in backup:
@@ -231,7 +257,10 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
 
 
 def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
-    """A large page may be what killed the previous member."""
+    """A large page may be what killed the previous member.
+
+    The first relay dies after four responses.  The second one's first response has one 10 KB value.
+    """
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
     create_keys(keys, texts)
     member = cluster.members[0].client_url
@@ -251,6 +280,7 @@ def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
 def test_reading_a_prefix_in_many_small_ranges_misses_no_key(keys, monkeypatch):
     monkeypatch.setattr(paging, "RANGE_KEYS", 3)
     texts = {f"/{n * 7}": "" for n in range(200)}
+    # "0" is the first key after the prefix "/".
     create_keys(keys, {**texts, "0": "outside"})
     assert [entry.key.decode() for entry in keys.read_prefix(b"/")] == sorted(texts)
 

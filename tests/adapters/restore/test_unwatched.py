@@ -38,6 +38,11 @@ def has_alarm(content: bytes) -> bool:
 
 @pytest.mark.parametrize(("version", "alarm"), [(VERSIONS[0], NOSPACE), (VERSIONS[-1], CORRUPT)])
 def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Path) -> None:
+    """The backup has an alarm, which would make the restored etcd refuse the final put.
+
+    One scheduler checks each kind of source, and the next one publishes the same snapshot.  The
+    dictionaries are protobuf fields by number.
+    """
     with running(version, tmp_path / "source") as etcd:
         etcd.call("KV/Put", {1: b"order", 2: b"paid"})
         assert not has_alarm(etcd.save(tmp_path / "sound.db").read_bytes())
@@ -46,6 +51,7 @@ def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Pat
     assert has_alarm(file.read_bytes())
     backups = BackupCreator(DirectoryTarget(tmp_path / CLUSTER))
     backup = backups.add(file.read_bytes(), revision=2)
+    # The change log adds revision 3, a put on lease 255 (ff) whose TTL is unknown.
     extent = Extent(after=2, last=3, since=backup.taken_at, until=backup.taken_at + 1)
     segment = Segment(cluster_id="", extent=extent, revisions=[put_revision(3, lease=255)])
     backups.repository.log.write(backup.name, segment)
@@ -60,6 +66,7 @@ def test_a_restored_cluster_has_no_alarm(version: str, alarm: int, tmp_path: Pat
         with scheduler(lambda: backups.target, restore_tools(version)) as first:
             point = first.assert_restorable(source)
         assert ("CORRUPT alarm" in point.caveat) == (alarm == CORRUPT)
+        # Only the default source, the latest backup, replays that revision.
         assert ("guessed: 00000000000000ff (60 s)" in point.caveat) == (source == Source())
         sandbox = tmp_path / str(number)
         with scheduler(lambda: backups.target, restore_tools(version)) as second:

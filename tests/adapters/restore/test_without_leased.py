@@ -46,6 +46,11 @@ def save_with_locks(version: str, file: Path) -> None:
 def test_a_restore_without_leased_keys_survives_a_scheduler_failover(
     version: str, tmp_path: Path
 ) -> None:
+    """The snapshot has "lock" with a lease, and "data", which had a lease only in the past.
+
+    Leased values are "holder".  The first scheduler checks the restore, and the second must publish
+    the same snapshot.
+    """
     file, target = tmp_path / "saved.db", DirectoryTarget(tmp_path / CLUSTER)
     save_with_locks(version, file)
     BackupCreator(target).add(file.read_bytes(), revision=6)
@@ -60,6 +65,7 @@ def test_a_restore_without_leased_keys_survives_a_scheduler_failover(
             snapshot = sandbox / download(fetch_command(published), sandbox).path
         assert b"holder" not in snapshot.read_bytes()
         with running(version, sandbox / "etcd", snapshot) as etcd:
+            # The fields are the key, value, create revision, mod revision, version and lease.
             assert (etcd.revision(), etcd.keys()) == (revision, [(b"data", b"plain", 4, 5, 2, 0)])
             assert "found 0 leases" in etcdctl(version, etcd.url, "lease", "list")
             etcd.call("KV/Put", {1: b"lock", 2: b"new"})

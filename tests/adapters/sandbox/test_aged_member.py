@@ -50,6 +50,11 @@ def fill_database_and_log(member, database_bytes):
 
 
 def test_every_step_of_reseeding_from_a_long_running_member_fits_the_disk_limit(agent, tmp_path):
+    """A member with a nearly full database and a full WAL is reseeded on a 1,024 MiB disk limit.
+
+    The steps are a live snapshot, a snapshot of the stopped data, a replay of three logged
+    revisions, and the restore.  A filler file stands for the other programs in the sandbox.
+    """
     agent.flags = ENFORCED_QUOTA_FLAGS
     quota, posted = member_disk.quota(1024, 0, None), Posted()
     room = Room(limit=quota.disk.size)

@@ -39,6 +39,10 @@ def remaining_paths(sandbox):
 
 
 def test_freeing_disk_space_deletes_no_more_files_than_needed(agent, sandbox):
+    """The sandbox has 1 MiB of live data, and KEPT: two snapshots and old data, of 1 MiB each.
+
+    2 MiB more fit a limit of 7 MiB.  A limit of 4 costs both snapshots, and 3 also the old data.
+    """
     agent.flags = ENFORCED_QUOTA_FLAGS
     posted = Posted()
     disk = ContainerDisk(posted, sandbox)
@@ -53,7 +57,11 @@ def test_freeing_disk_space_deletes_no_more_files_than_needed(agent, sandbox):
 
 
 def test_freeing_space_on_a_full_disk_never_deletes_a_former_data_directory(agent, sandbox):
-    """That directory may be the only copy of acknowledged writes."""
+    """That directory may be the only copy of acknowledged writes.
+
+    Only the disk is short, not the limit.  Both snapshots are deleted, and KEPT[2], the directory,
+    stays.
+    """
     agent.flags = ENFORCED_QUOTA_FLAGS
     more_than_is_free = 2 * free_bytes(sandbox)
     ContainerDisk(Posted(), sandbox).free_space(
@@ -63,7 +71,11 @@ def test_freeing_space_on_a_full_disk_never_deletes_a_former_data_directory(agen
 
 
 def test_a_request_for_more_space_than_the_sandbox_limit_allows_is_refused(agent, sandbox):
-    """The agent would kill the container, and the member with it."""
+    """The agent would kill the container, and the member with it.
+
+    1 MiB of live data and 2 MiB more exceed the limit, which is 2 MiB plus a margin of 16 MiB.  The
+    snapshots are deleted, but KEPT[2], a former data directory, stays.
+    """
     agent.flags = ENFORCED_QUOTA_FLAGS
     with pytest.raises(
         SandboxError, match=r"the sandbox is limited to 18 MiB \(-sandbox-disk-limit\)"
@@ -80,19 +92,26 @@ def test_a_request_for_more_space_than_the_sandbox_limit_allows_is_refused(agent
     ],
 )
 def test_nothing_is_deleted_if_the_limit_is_not_enforced(agent, sandbox, flags):
+    """The sandbox already has 4 MiB, so an enforced limit of 2 MiB would delete files in KEPT."""
     agent.flags = flags
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, limit_of(2))
     assert remaining_paths(sandbox) == [*KEPT]
 
 
 def test_freeing_space_deletes_only_snapshots_if_the_disk_limit_may_not_apply(agent, sandbox):
-    """Nothing is refused because of a limit that may not apply."""
+    """The agent's flags are not set, so it is unknown whether it enforces the limit of 3 MiB.
+
+    The snapshots are deleted, but KEPT[2], a former data directory, stays.  Nothing is refused.
+    """
     ContainerDisk(Posted(), sandbox).require_space(2 * MIB, limit_of(3))
     assert remaining_paths(sandbox) == [KEPT[2]]
 
 
 def test_sandbox_files_do_not_count_against_the_size_of_a_persistent_volume(agent, tmp_path):
-    """A reseed writes nothing to the sandbox in that case."""
+    """With a volume, a reseed writes only there, so 4 MiB in the sandbox do not matter.
+
+    "data" links to the volume, whose limit is 3 MiB plus a margin of 16 MiB.
+    """
     agent.flags = ENFORCED_QUOTA_FLAGS
     (tmp_path / "volume").mkdir()
     with attach_volume(tmp_path, tmp_path / "volume"):

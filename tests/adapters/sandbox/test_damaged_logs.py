@@ -108,6 +108,10 @@ def etcd_starts(member):
     "seeds", [range(30), pytest.param(range(30, 600), marks=pytest.mark.slow)], ids=["few", "many"]
 )
 def test_etcd_does_not_start_on_a_log_that_is_called_damaged(member, seeds):
+    """Each seed appends writes to a real member's WAL, and applies one to three random faults.
+
+    Whenever `log_damage` reports damage, the real etcd must fail to start too.
+    """
     data = member.folder / "data"
     started_by_seed = {}
     for seed in seeds:
@@ -127,7 +131,10 @@ def test_etcd_does_not_start_on_a_log_that_is_called_damaged(member, seeds):
 
 
 def test_etcd_starts_on_the_generated_writes_without_a_fault(member):
-    """Otherwise etcd would refuse every tail, and the comparison would prove nothing."""
+    """This is the control for the test of damaged logs, which applies faults to `more_writes`.
+
+    If etcd refused those writes even when intact, that test would prove nothing.
+    """
     data = member.folder / "data"
     shutil.rmtree(data, ignore_errors=True)
     shutil.copytree(member.folder / "intact", data)
@@ -138,6 +145,10 @@ def test_etcd_starts_on_the_generated_writes_without_a_fault(member):
 
 @pytest.mark.parametrize(("later_writes", "damaged"), [(0, False), (3, True)])
 def test_garbage_counts_as_damage_if_synced_writes_follow_it(tmp_path, later_writes, damaged):
+    """The third entry is overwritten.
+
+    As the last entry, it may be a torn write, which is harmless.
+    """
     indexes = range(1, 4 + later_writes)
     write_log(
         tmp_path, [record for n in indexes for record in (entry_record(1, n), state_record(1, n))]

@@ -19,6 +19,10 @@ from tests.support.waiting import until
 @pytest.mark.real
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_defragmentation_that_fills_the_disk_leaves_it_as_it_was(version, tmp_path):
+    """The database has 4 MB, and only 2 MiB are free, so etcd's temporary copy fills the disk.
+
+    That copy must be deleted afterwards.
+    """
     start = start_command_on_free_ports()
     gateway = Gateway(start.arguments[-1].partition("=")[2], REQUEST_TIMEOUT)
     with (
@@ -44,6 +48,10 @@ def test_a_defragmentation_that_fills_the_disk_leaves_it_as_it_was(version, tmp_
     ids=["just created", "being written", "about to be renamed"],
 )
 def test_the_copy_of_a_defragmentation_in_progress_is_kept(tmp_path, content, locked):
+    """db.tmp.1 is etcd's copy, and `locked` has the files that etcd locks at each stage.
+
+    A failed copy looks different: it has content and is unlocked, while db is locked.
+    """
     folder = tmp_path / "member/snap"
     folder.mkdir(parents=True)
     (folder / "db").touch()

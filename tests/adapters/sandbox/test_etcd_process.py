@@ -115,7 +115,11 @@ def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
 def test_a_member_behind_a_nat_listens_on_its_agents_local_address(
     posted: Posted, process: EtcdProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An agent with --advertise_ip is offered under an address that its machine does not have."""
+    """An agent with --advertise_ip is offered under an address that its machine does not have.
+
+    Here that address is 192.0.2.1, and LIBPROCESS_IP is the local one.  etcd still advertises the
+    former.
+    """
     monkeypatch.setenv("LIBPROCESS_IP", "127.0.0.5")
     spec = evolve(
         SPEC,
@@ -140,7 +144,10 @@ def test_a_member_behind_a_nat_listens_on_its_agents_local_address(
 def test_etcd_is_not_started_in_a_container_that_lacks_the_agents_ip_address(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Such a container has its own network."""
+    """Such a container has its own network.
+
+    Neither the offered address nor the agent's own, LIBPROCESS_IP, exists on this machine.
+    """
     monkeypatch.setenv("LIBPROCESS_IP", "198.51.100.1")
     with pytest.raises(CannotStart, match=r"198\.51\.100\.1"):
         prepare(evolve(PREPARE, host="192.0.2.1", ports=(1,)), tmp_path)
@@ -272,6 +279,7 @@ def test_the_executors_child_process_dies_when_the_executor_is_killed(tmp_path: 
 
 
 def test_etcds_output_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_path: Path) -> None:
+    """The log exceeds the limit of 99 bytes, so it is copied and truncated in place."""
     path = tmp_path / "etcd.log"
     with open(path, "ab", buffering=0) as writer:
         writer.write(b"a" * 100)
@@ -279,11 +287,15 @@ def test_etcds_output_log_is_rotated_while_its_writer_keeps_the_file_open(tmp_pa
         writer.write(b"b")
     assert path.read_bytes() == b"b"
     assert (tmp_path / "etcd.log.1").read_bytes() == b"a" * 100
+    # The offset 100 dates from before the rotation, and is now beyond the end of the file.
     assert read_log_tail(path, 100) == "b"
 
 
 def test_etcds_output_log_is_truncated_even_if_there_is_no_space_to_copy_it(tmp_path: Path) -> None:
-    """Only a short tail is kept, so that a partial copy does not use up the remaining space."""
+    """Only a short tail is kept, so that a partial copy does not use up the remaining space.
+
+    RLIMIT_FSIZE makes the copy fail as a full disk would.  99 is the log's size limit in bytes.
+    """
     path = tmp_path / "etcd.log"
     path.write_bytes(b"a" * 2_000_000 + b"the end")
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -336,7 +348,7 @@ def test_the_executors_saved_state_is_loaded_again_from_the_sandbox(tmp_path: Pa
 
 
 def test_the_executors_state_can_be_saved_on_a_full_disk(tmp_path: Path) -> None:
-    """Whether it grows or shrinks, it stays readable."""
+    """The state stays readable when it grows by the optional field `held`, and when it shrinks."""
     with small_disk(tmp_path / "disk", mebibytes=1) as disk:
         store = SandboxRecord(disk)
         store.save(ExecutorRecord(epoch=3))

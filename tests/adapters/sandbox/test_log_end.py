@@ -37,6 +37,10 @@ LOGS = {
 
 @pytest.mark.parametrize("name", LOGS)
 def test_reading_the_wal_returns_the_term_and_index_of_its_last_entry(name, tmp_path):
+    """Each case in LOGS has the records of each WAL file, and the expected last term and index.
+
+    The cases cover uncommitted entries, overwritten entries and snapshots.
+    """
     files, last = LOGS[name]
     write_log(tmp_path, *files)
     end = wal.read_log_end(tmp_path)
@@ -45,7 +49,12 @@ def test_reading_the_wal_returns_the_term_and_index_of_its_last_entry(name, tmp_
 
 @pytest.mark.parametrize("following", [0, 2000], ids=["the end", "one sector"])
 def test_reading_the_wal_stops_before_a_record_torn_by_a_power_cut(following, tmp_path):
-    """Later records do not count, even if they reached the disk."""
+    """The second sector is zeroed.
+
+    Later records do not count, even if they reached the disk.  `size` moves the end of entry 2
+    across the sector boundary, and the entry counts only if it ends before that.  The records take
+    a term, and an index or a commit index.
+    """
     for size in range(300, 500, 4):
         data = tmp_path / str(size)
         first = [entry_record(2, 1), state_record(2, 1), entry_record(2, 2, b"x" * size + b"end")]

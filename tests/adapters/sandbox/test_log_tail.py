@@ -88,6 +88,11 @@ def put_request(key):
 def test_a_snapshot_of_a_data_directory_includes_its_intact_uncommitted_wal_entries(
     version, change, tmp_path
 ):
+    """The leader puts "committed", and loses its follower, so later entries stay uncommitted.
+
+    They are a membership change and two puts, and a sector of the last put is zeroed.
+    `kill_and_read_keys` returns the keys in a snapshot that is made from the data directory.
+    """
     with etcd_cluster(version, 2, tmp_path, *OPTIONS) as cluster:
         leader, _, ids = isolate_leader(cluster)
         append_uncommitted(leader, lambda gateway: CHANGES[change](gateway, ids))
@@ -104,6 +109,10 @@ def test_a_snapshot_of_a_data_directory_includes_its_intact_uncommitted_wal_entr
 def test_a_snapshot_of_a_data_directory_omits_wal_entries_overwritten_by_a_new_leader(
     version, tmp_path
 ):
+    """The leader puts "committed", loses its followers, and logs "overwritten" alone.
+
+    The others then elect a leader, whose entries replace that one in the former leader's WAL.
+    """
     with etcd_cluster(version, 3, tmp_path, *OPTIONS) as cluster:
         leader, others, _ = isolate_leader(cluster)
         append_uncommitted(leader, put_request("overwritten"))
@@ -123,6 +132,10 @@ def test_a_snapshot_of_a_data_directory_omits_wal_entries_overwritten_by_a_new_l
 
 
 def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tmp_path):
+    """The member has applied all four puts before a block in the middle of its WAL is zeroed.
+
+    Its commit index must still exceed that of a copy from before the last put.
+    """
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         for key in ("first", "zeroed", "third"):
@@ -143,6 +156,10 @@ def test_a_zeroed_block_in_the_wal_does_not_make_the_data_look_older(version, tm
 
 
 def test_a_snapshot_of_a_data_directory_has_every_write_of_a_multi_file_wal(version, tmp_path):
+    """65 puts of 1 MB to the key "k" overflow the first WAL file of 64 MB, and end at revision 66.
+
+    `kill_and_read_keys` returns the key of every revision in the snapshot.
+    """
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=50") as cluster:
         [voter] = cluster.members
         learner = cluster.add_learner()

@@ -106,7 +106,10 @@ def test_a_new_certificate_is_accepted_despite_an_hour_of_clock_skew(member, clo
 
 
 def test_signing_uses_the_current_time_after_a_clock_correction(member) -> None:
-    """The scheduler read the clock at startup, when it may have been wrong by hours."""
+    """The scheduler read the clock at startup, when it may have been wrong by hours.
+
+    The request's time is 10 h ahead, but the certificate must be valid now.
+    """
     issuer, signed = create_ca(member.folder, "a"), queue.Queue()
     port = CertificatePort(signed.put, issuer)
     contents = member_contents(
@@ -120,7 +123,7 @@ def test_signing_uses_the_current_time_after_a_clock_correction(member) -> None:
 
 
 def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_path) -> None:
-    """Members would refuse the first one for hours, or for ever."""
+    """The first certificate is issued while the clock is 10 h ahead, so it is not yet valid."""
     issuer, now = create_ca(tmp_path, "a"), time.time()
     clock = iter([now + 10 * HOUR, now])
     tls_identity = self_renewing_identity(
@@ -133,7 +136,7 @@ def test_a_scheduler_gets_another_certificate_when_its_clock_is_put_back(tmp_pat
 
 
 def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
-    """etcd keeps the certificate that its peers trust."""
+    """The first installation makes CA "a" the trusted one.  etcd keeps that certificate."""
     assert isinstance(member.install(create_ca(member.folder, "a")), CommandDone)
     file = member.folder / "sandbox" / "tls" / "member.crt"
     before = file.read_bytes()
@@ -144,7 +147,11 @@ def test_a_certificate_from_an_untrusted_ca_is_refused(member) -> None:
 
 
 def test_the_trusted_cas_are_fixed_for_the_lifetime_of_the_task(member) -> None:
-    """etcd does not reload its CA file."""
+    """etcd does not reload its CA file.
+
+    The member started with CA "a".  Later certificates come with both CAs, but only one that "a"
+    has signed is accepted.
+    """
     old, new = create_ca(member.folder, "a"), create_ca(member.folder, "b")
     assert isinstance(member.install(old), CommandDone)
     (member.folder / "both.crt").write_bytes(old.certificates + new.certificates)
@@ -186,7 +193,10 @@ SOON, LATE = (int(time.time() + days * DAY) for days in (2, 900))
 def test_a_running_member_reports_the_old_expiry_after_the_ca_is_renewed(
     member,
 ) -> None:
-    """Only the member's own certificate lasts longer."""
+    """etcd loads its CA only at startup, so the old CA's expiry, SOON (2 days), still applies.
+
+    Only the member's own certificate lasts longer.
+    """
     ca = Ca("root")
     old, renewed = (ca.install(member.folder, ca.certificate(until)) for until in (SOON, LATE))
     member.install(old)
@@ -204,7 +214,10 @@ def test_a_running_member_reports_the_old_expiry_after_the_ca_is_renewed(
 def test_the_chain_expires_with_its_earliest_ca_certificate(
     member, root_expiry, intermediate_expiry
 ) -> None:
-    """Clients may depend on either certificate, but etcd needs only one of them."""
+    """Clients may depend on either certificate, but etcd needs only one of them.
+
+    So `chain_until` is the earlier expiry, SOON, and `trusted_until` is the later one, LATE.
+    """
     root = Ca("root")
     ca = Ca("intermediate", root)
     signer = ca.install(
@@ -216,7 +229,10 @@ def test_the_chain_expires_with_its_earliest_ca_certificate(
 
 
 def test_the_chains_expiry_date_ignores_superseded_and_unrelated_ca_certificates(member) -> None:
-    """Another CA may even have the same name."""
+    """The CA file also has older certificates of both CAs, another CA, and another CA named "root".
+
+    The chain in use expires with its root, at LATE.  SOON is earlier than that.
+    """
     root = Ca("root")
     ca = Ca("intermediate", root)
     unused = [other.certificate(SOON) for other in (root, ca, Ca("other"))]

@@ -31,6 +31,10 @@ def assert_stored_list_matches_etcd(member):
 def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
     version, snapshot_count, tmp_path
 ):
+    """After each change, the member list read from the data directory must equal etcd's own.
+
+    With a snapshot count of 2, etcd also writes raft snapshots.
+    """
     with etcd_cluster(
         version, 1, tmp_path, *OPTIONS, f"--snapshot-count={snapshot_count}"
     ) as cluster:
@@ -60,6 +64,7 @@ def test_the_list_follows_accepted_changes_and_ignores_rejected_ones(
         listed = gateway.list_members().members
         first.kill()
         assert read_members(first.folder / "data") == listed
+        # A corrupted newest raft snapshot, if there is one, must not change the result.
         for newest in sorted(first.folder.glob("data/member/snap/*.snap"))[-1:]:
             newest.write_bytes(newest.read_bytes().replace(b"127.0.0.1", b"127.0.0.9"))
             assert read_members(first.folder / "data") == listed
@@ -76,6 +81,7 @@ def test_a_restored_cluster_does_not_list_the_former_members(version, tmp_path):
         flags = [f"--name={seed.name}", f"--data-dir={data}", f"--initial-cluster={initial}"]
         flags.append(f"--initial-advertise-peer-urls={seed.peer_url}")
         subprocess.run([tool, "snapshot", "restore", tmp_path / "saved", *flags], check=True)
+        # A reseed raises the raft index of the restored data in the same way.
         raise_index(data, 1 << 40)
         assert [member.name for member in read_members(data)] == [seed.name]
         seed.start(initial, options=OPTIONS)
@@ -110,17 +116,23 @@ def write_data(data, log, meta=()):
 
 
 def test_the_log_overrules_a_bucket_that_etcd_3_5_16_never_updated(tmp_path):
+    """The database's members bucket has only a learner without a name.
+
+    LOG adds that learner, publishes its name etcd-4 and its client URL, and promotes it.
+    """
     write_data(tmp_path, LOG)
     [member] = read_members(tmp_path)
     assert (member.name, member.client_urls, member.learner) == ("etcd-4", ("http://a:2",), False)
 
 
 def test_a_log_without_its_beginning_gives_no_list(tmp_path):
+    """LOG[1:] lacks the entry with index 1, and there is no raft snapshot to start from."""
     write_data(tmp_path, LOG[1:])
     with pytest.raises(wal.UnreadableLog, match="does not reach back"):
         read_members(tmp_path)
 
 
 def test_etcd_3_6_has_the_list_in_its_bucket(tmp_path):
+    """The log lacks its first entry, but a 3.6 database is trusted.  Its bucket has member 0xa."""
     write_data(tmp_path, LOG[1:], [(b"storageVersion", b"3.6.0")])
     assert [member.id for member in read_members(tmp_path)] == ["000000000000000a"]

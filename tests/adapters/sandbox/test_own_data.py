@@ -169,7 +169,11 @@ def test_data_that_an_etcd_has_open_is_not_moved(
 def test_data_of_a_running_executor_is_not_moved(
     tmp_path: Path, new_task: TaskFactory, monkeypatch: pytest.MonkeyPatch, executor_kind: str
 ) -> None:
-    """The executor's etcd has just crashed, and will be started again."""
+    """The executor's etcd has just crashed, and will be started again.
+
+    A current executor locks its sandbox.  An older one is recognized by its working directory.  The
+    data is moved once the executor is gone.
+    """
     monkeypatch.setattr(own_data, "LET_GO_WITHIN", 0.1)
     task = new_task("first")
     member_id = task.run()
@@ -193,7 +197,11 @@ def test_data_of_a_running_executor_is_not_moved(
 
 
 def test_data_with_another_member_id_is_not_used(tmp_path: Path, new_task: TaskFactory) -> None:
-    """The write-ahead log identifies the owner of the data."""
+    """The write-ahead log identifies the owner of the data.
+
+    A wrong ID finds nothing, and neither does a deleted sandbox ("collected").  An empty ID accepts
+    any member's data.
+    """
     task = new_task("first")
     member_id = task.run()
     task.kill()
@@ -211,7 +219,10 @@ def test_data_with_another_member_id_is_not_used(tmp_path: Path, new_task: TaskF
 def test_a_member_finds_its_data_directory_after_an_interrupted_reseed_renamed_it(
     new_task: TaskFactory, spec: MemberSpec
 ) -> None:
-    """A power cut during a reseed leaves another cluster's data in the data directory."""
+    """A power cut during a reseed leaves another cluster's data in the data directory.
+
+    The member's own data was moved to aside/NAME-GENERATION, and is found by its member ID.
+    """
     version = VERSIONS[-1]
     first = new_task("first", version)
     member_id = first.run()
@@ -237,7 +248,11 @@ def test_a_member_finds_its_data_directory_after_an_interrupted_reseed_renamed_i
 def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_reseed(
     tmp_path: Path, new_task: TaskFactory, spec: MemberSpec
 ) -> None:
-    """The previous sandbox may be gone, but the volume holds both data directories."""
+    """The previous sandbox may be gone, but the volume holds both data directories.
+
+    The reseed moved the original to "aside", and started a new cluster ("seed").  The next task
+    moves the original back, and keeps the seed's data as "failed-2".
+    """
     volume, version = tmp_path / "volume", VERSIONS[-1]
     volume.mkdir()
 
@@ -282,7 +297,7 @@ def test_a_new_task_finds_the_previous_tasks_data_without_knowing_its_container_
 def test_a_members_data_is_reported_as_missing_if_its_previous_sandbox_is_gone(
     tmp_path: Path, new_task: TaskFactory
 ) -> None:
-    """DataMissing prevents useless retries."""
+    """The sandbox "collected" does not exist.  The event DataMissing prevents useless retries."""
     task = new_task("first")
     task.prepare(OwnData(sandbox=str(tmp_path / "collected"), member_id=""))
     assert str(tmp_path / "collected") in task.posted.next(ev.DataMissing).reason
@@ -306,6 +321,10 @@ def test_data_with_a_damaged_log_is_taken_over_but_etcd_is_not_started(new_task,
 
 
 def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, new_task):
+    """The restart needs existing data.
+
+    It reports an exit without data, and creates no empty member.
+    """
     task = new_task("first")
     task.run()
     task.kill()
@@ -318,6 +337,7 @@ def test_etcd_is_not_restarted_after_its_data_was_moved_aside(tmp_path, new_task
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("first_page", [0, 2])
 def test_the_error_of_etcd_on_a_damaged_database_is_recognized(new_task, version, first_page):
+    """Zeros overwrite the database from its meta pages (0), or from the pages after them (2)."""
     task = new_task("first", version)
     task.run()
     task.kill()
@@ -330,6 +350,11 @@ def test_the_error_of_etcd_on_a_damaged_database_is_recognized(new_task, version
 
 
 def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_path: Path) -> None:
+    """The task cannot see the agent's tree of sandboxes, so the data may still exist.
+
+    Only if its own sandbox ("ours") is in that tree does a missing sandbox mean that the data is
+    gone.
+    """
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     with pytest.raises(DataInaccessible, match="applies a default image"):
         own_data.find_member_data(own, tmp_path, NAME)
@@ -343,6 +368,7 @@ def test_a_sandbox_hidden_by_a_container_image_is_inaccessible_not_missing(tmp_p
 def test_an_empty_volume_is_reported_as_having_no_member_data(
     tmp_path: Path,
 ) -> None:
+    """Without a volume, this invisible old sandbox would raise DataInaccessible instead."""
     own = OwnData(sandbox=f"{tmp_path}/slaves/S1/frameworks/fw/executors/e/runs/c", member_id="")
     (tmp_path / "volume").mkdir()
     with own_data.attach_volume(tmp_path, tmp_path / "volume"), pytest.raises(NoSuchData):
@@ -350,7 +376,11 @@ def test_an_empty_volume_is_reported_as_having_no_member_data(
 
 
 def test_data_is_found_after_the_agents_work_directory_has_moved(tmp_path: Path) -> None:
-    """The stored paths still name the old location, for example a smaller disk."""
+    """The stored paths still name the old location, for example a smaller disk.
+
+    The task e-3 looks for the data of e-1, where MOVED_FILE says that e-2 has taken it.  Both are
+    found once they exist under the new work directory.
+    """
     runs = "slaves/S1/frameworks/fw/executors/{}/runs/c"
     before, now = tmp_path / "before", tmp_path / "now"
     first, second, own_sandbox = (now / runs.format(name) for name in ("e-1", "e-2", "e-3"))
@@ -399,6 +429,7 @@ def test_a_volume_counts_as_empty_until_a_file_outside_lost_and_found_has_data(t
 
 
 def test_a_log_that_may_not_be_read_does_not_count_as_damaged():
+    """A WAL without read permission raises PermissionError, instead of being treated as damage."""
     user = os.geteuid()
     with tempfile.TemporaryDirectory() as folder:
         sandbox = Path(folder)

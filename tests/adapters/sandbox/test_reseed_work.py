@@ -138,7 +138,11 @@ def serve_tool(path: Path) -> Iterator[Tool]:
 def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     survivor: EtcdProcess, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """The snapshot is taken without quorum.  PutBack restores the data byte for byte."""
+    """The snapshot is taken without quorum.  PutBack restores the data byte for byte.
+
+    The survivor m0 has 40 keys, so revision 41.  `durable_writes` asserts that each step's files
+    are fsynced, except the members' own folders and other `scratch` paths.
+    """
     status = Gateway(survivor.client_url, REQUEST_TIMEOUT).status()
     url, path = survivor.client_url, "reseed/2/snapshot.db"
     with durable_writes(tmp_path, scratch=["m[0-2]"]):
@@ -181,7 +185,11 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
 def test_a_snapshot_includes_leases_that_etcd_has_not_yet_flushed_to_its_database(
     version: str, reseed: Reseed, posted: Posted, tmp_path: Path
 ) -> None:
-    """A lease has no revision that shows its absence.  Without the file, etcd sends its data."""
+    """A lease has no revision that would show its absence, and etcd flushes only hourly here.
+
+    Each round adds one lease.  The second names a missing data directory, so the snapshot must come
+    from etcd's API.
+    """
     with etcd_cluster(version, 1, tmp_path, "--backend-batch-interval=1h") as cluster:
         url = cluster.members[0].client_url
         for leases, data in enumerate((DATA_DIRECTORY, "deleted"), 1):
@@ -210,6 +218,7 @@ def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_wri
         saved = posted.next(ev.SnapshotSaved).snapshot
     assert file_hashes(tmp_path / DATA_DIRECTORY) == before
     assert not (tmp_path / RUN_COPY.copy_directory).exists()
+    # RUN_COPY supplies this index, which is passed through.  The survivor's 40 writes end at 41.
     assert saved.applied_index == 77
     assert saved.revision == 41
     assert (tmp_path / saved.path).stat().st_size == saved.size
@@ -218,7 +227,7 @@ def test_a_snapshot_from_a_copy_of_the_data_directory_has_every_acknowledged_wri
 def test_the_timeout_for_snapshotting_a_stopped_member_grows_with_its_database_size(
     survivor: EtcdProcess, reseed: Reseed, posted: Posted, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two minutes are not enough on every disk."""
+    """With a base timeout of 0 s, the step has only the time allowed for the data's size."""
     survivor.kill()
     monkeypatch.setattr(data_copy, "COPY_SERVES_WITHIN", 0.0)
     monkeypatch.setattr(data_copy, "COPY_BYTES_PER_SECOND", 64 * 1024)
@@ -245,6 +254,8 @@ def test_snapshotting_a_stopped_member_uses_only_the_ports_of_its_mesos_task(
     """
     ports = [int(url.rpartition(":")[2]) for url in (survivor.client_url, survivor.peer_url)]
     survivor.kill()
+    # The wrapper script writes etcd's PID to "started".  It keeps etcd running until the test
+    # writes to the FIFO "looked".
     os.mkfifo(tmp_path / "looked")
     etcd, started = tmp_path / "etcd-until-seen", tmp_path / "started"
     etcd.write_text(ETCD_THAT_WAITS_FOR_THE_TEST.format(etcd=binary(version)))
@@ -268,8 +279,8 @@ def listening_addresses(pid: int) -> set[tuple[str, int]]:
         with suppress(FileNotFoundError):  # closed since
             sockets.add(os.readlink(descriptor))
     for line in (process / "net/tcp").read_text().splitlines()[1:]:
-        _, local, _, state_record, *_, inode = line.split()[:10]
-        if state_record == "0A" and f"socket:[{inode}]" in sockets:
+        _, local, _, state, *_, inode = line.split()[:10]
+        if state == "0A" and f"socket:[{inode}]" in sockets:
             host, port = local.split(":")
             addresses.add((socket.inet_ntoa(bytes.fromhex(host)[::-1]), int(port, 16)))
     return addresses
@@ -278,7 +289,10 @@ def listening_addresses(pid: int) -> set[tuple[str, int]]:
 def test_reseeding_from_a_stopped_member_needs_no_password_and_keeps_authentication_on(
     version: str, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """No password is available when a stopped member's data is examined."""
+    """No password is available when a stopped member's data is examined.
+
+    RUN_COPY takes a snapshot of that data, which has one put with the value "x", so revision 2.
+    """
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         put_key(member.client_url, "key")
@@ -302,8 +316,12 @@ def test_reseeding_from_a_stopped_member_needs_no_password_and_keeps_authenticat
 def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
     version: str, reseed: Reseed, served_tool: Tool, posted: Posted, tmp_path: Path
 ) -> None:
-    """etcd would otherwise wait for the token's raft index, and the client would hang.  The second
-    seed has only an old snapshot, and the third one has a copy of the second one's data."""
+    """A token ends in a raft index.
+
+    etcd would wait for a future index, and the client would hang.  So each of three reseeds must
+    start above the index of the last token.  The second reseed has lost the data, and reuses the
+    snapshot `saved` from the first.
+    """
     with etcd_cluster(version, 1, tmp_path) as cluster:
         [member] = cluster.members
         url = member.client_url
@@ -349,7 +367,11 @@ DAMAGES_ITS_FIRST_RESULT = """#!/bin/sh
 def test_a_reseeded_member_serves_even_if_raising_its_raft_index_fails(
     version: str, reseed: Reseed, posted: Posted, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The attempt fails after it has changed the log, so the snapshot is restored again."""
+    """The attempt fails after it has changed the log, so the snapshot is restored again.
+
+    The wrapper of etcdutl causes that failure: it corrupts the raft snapshot of its first result
+    only.
+    """
     script = tmp_path / "etcdutl"
     script.write_text(
         DAMAGES_ITS_FIRST_RESULT.format(tool=restore_tool_path(version), data=DATA_DIRECTORY)
@@ -391,6 +413,7 @@ def test_a_failed_restore_leaves_the_original_data_recoverable(
     reason = posted.next(ev.CommandFailed).reason
     assert reason.startswith(served_tool.name)
     assert "\n" not in reason
+    # PutBack moves the original data back, and may be repeated.
     for _ in range(2):
         reseed.submit(
             PutBack(
@@ -419,6 +442,10 @@ def test_cleaning_up_reseed_files_deletes_only_the_given_paths_and_is_idempotent
 def test_cancelling_a_snapshot_of_copied_data_kills_its_etcd_and_deletes_the_copy(
     posted: Posted, tmp_path: Path, version: str
 ) -> None:
+    """RUN_COPY runs a temporary etcd on a copy of the data.
+
+    Here that is a script that only sleeps.
+    """
     if version != VERSIONS[-1]:
         pytest.skip("one version is enough")
     write_log(tmp_path / DATA_DIRECTORY, [state_record(1, 0)])
@@ -455,6 +482,10 @@ def failure_reason(posted: Posted, tmp_path: Path, action: Callable[[Reseed], No
 def test_the_data_directory_is_not_copied_if_the_disk_lacks_space(
     posted: Posted, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The disk has ten free blocks.
+
+    Even a copy of no data needs two WAL files and a 64 MiB reserve.
+    """
     (tmp_path / DATA_DIRECTORY).mkdir(parents=True)
     full = os.statvfs_result((4096, 4096, 10, 10, 10, 1, 1, 1, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: full)
@@ -465,6 +496,7 @@ def test_the_data_directory_is_not_copied_if_the_disk_lacks_space(
 def test_copied_data_is_deleted_if_the_temporary_etcd_cannot_start(
     posted: Posted, tmp_path: Path
 ) -> None:
+    """`failure_reason` runs the command with an etcd binary that does not exist."""
     write_log(tmp_path / DATA_DIRECTORY, [state_record(1, 0)])
     reason = failure_reason(posted, tmp_path, lambda reseed: reseed.submit(RUN_COPY))
     assert reason == "the temporary etcd: No such file or directory"
@@ -485,6 +517,7 @@ def test_reading_a_missing_empty_or_invalid_wal_raises_an_error(tmp_path: Path) 
 
 
 def test_a_marker_file_exists_only_while_the_executor_keeps_etcd_stopped(tmp_path: Path) -> None:
+    """`held` means that a scheduler has told the executor to keep etcd stopped for a reseed."""
     store = SandboxRecord(tmp_path)
     held = ExecutorRecord(epoch=4, task_id="t", generation=2, held=Held(epoch=4, generation=2))
     store.save(held)

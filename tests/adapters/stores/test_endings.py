@@ -48,6 +48,11 @@ def removed_origins(folder):
 def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_removed(
     tmp_path, framework
 ):
+    """RECORD is the cluster of framework fw-1, whose ID in backups is ORIGIN.
+
+    Uninstalling a record with another framework ID does not mark it.  Dropping the last note
+    deletes the notes' folder.
+    """
     open_store(tmp_path, backups=BACKUPS).save(RECORD)
     store = open_store(tmp_path)
     store.save(evolve(RECORD, framework_id=framework, uninstalling=True))
@@ -63,6 +68,10 @@ def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_rem
 def test_discarding_scheduler_state_marks_the_cluster_as_removed_except_in_rebuild_mode(
     tmp_path, mode, damaged
 ):
+    """`put_aside` archives RECORD, whose cluster has the ID ORIGIN in backups.
+
+    A rebuild also archives a damaged record, but its cluster keeps running.
+    """
     open_store(tmp_path, backups=BACKUPS).save(RECORD)
     if damaged:
         (tmp_path / "f" / "record.json").write_text("damaged")
@@ -84,6 +93,10 @@ def uninstall(store):
 
 @pytest.mark.parametrize("has_served", [True, False])
 def test_a_cluster_that_has_served_leaves_a_trace_until_it_is_uninstalled(tmp_path, has_served):
+    """A note in FOLDER outlives the lost record, and names its cluster by its ID, ORIGIN.
+
+    It keeps the next scheduler from starting an empty cluster unnoticed.
+    """
     open_store(tmp_path).save(evolve(RECORD, served=has_served))
     (tmp_path / "f" / "record.json").unlink()
     assert served_origins(tmp_path) == ({ORIGIN} if has_served else set())
@@ -95,6 +108,11 @@ def test_a_cluster_that_has_served_leaves_a_trace_until_it_is_uninstalled(tmp_pa
 def test_one_state_folder_tells_all_schedulers_about_a_cluster_whose_store_was_wiped(
     tmp_path, machine
 ):
+    """Each `machine` keeps a local note that the cluster ORIGIN has served.
+
+    "f" is the shared store.  After that is wiped, one such scheduler writes the note back, so one
+    without local notes sees it too.
+    """
     open_store(tmp_path, machine="leader").save(RECORD)
     open_store(tmp_path, machine="standby")
     shutil.rmtree(tmp_path / "f")
@@ -104,6 +122,11 @@ def test_one_state_folder_tells_all_schedulers_about_a_cluster_whose_store_was_w
 @pytest.mark.parametrize("remove", [uninstall, StoreWithEndings.put_aside])
 @pytest.mark.parametrize("last_framework", ["fw-1", "restored"])
 def test_removing_a_cluster_cancels_its_traces_on_other_machines(tmp_path, remove, last_framework):
+    """The machine "other" has a local note that the cluster ORIGIN has served.
+
+    Another scheduler then removes the cluster, also under a new framework ID.  The local note must
+    no longer count.
+    """
     open_store(tmp_path, machine="other").save(RECORD)
     store = open_store(tmp_path)
     store.save(evolve(RECORD, framework_id=last_framework))
@@ -113,6 +136,11 @@ def test_removing_a_cluster_cancels_its_traces_on_other_machines(tmp_path, remov
 
 
 def test_unreadable_notes_delay_only_a_new_cluster(tmp_path):
+    """A file in place of the notes' folder makes them unreadable.
+
+    They are needed only while there is no record of a cluster that has served, and RECORD is such a
+    record.
+    """
     store = open_store(tmp_path)
     (tmp_path / "f" / FOLDER).touch()
     with pytest.raises(StoreUnavailable):

@@ -136,6 +136,7 @@ def test_two_frameworks_in_one_folder_have_separate_state_files_and_locks(tmp_pa
 
 def test_a_second_scheduler_is_refused_with_the_pid_of_the_lock_holder(tmp_path: Path) -> None:
     """The error is one line.  Killing the holder with SIGKILL frees the lock at once."""
+    # LOCK_HOLDER is a child process that takes the lock and sleeps.
     with run_python(LOCK_HOLDER, tmp_path) as holder:
         second = FileStore(tmp_path, "etcd-test")
         with pytest.raises(BadUsage) as caught:
@@ -167,7 +168,10 @@ def test_a_child_process_does_not_inherit_the_lock(tmp_path: Path) -> None:
 def test_killing_a_process_while_it_saves_leaves_a_complete_state_file(
     store: FileStore, tmp_path: Path
 ) -> None:
-    """The record is never older than one that was read before the kill."""
+    """WRITER is a child process that saves the record in a loop, with a rising sequence number.
+
+    After each kill, the record is readable, and no older than one that was read before the kill.
+    """
     sequence = 0
     for _ in range(15):
         with run_python(WRITER, tmp_path) as writer:
@@ -189,6 +193,7 @@ def stored_sequence(store: FileStore) -> int:
 def test_a_write_that_fails_midway_leaves_the_old_state_file_intact(
     store: FileStore, tmp_path: Path
 ) -> None:
+    """The fixture has saved RECORD.  A file size limit of 100 bytes cuts off the save of NEXT."""
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100, before[1]))
     try:
@@ -232,6 +237,7 @@ def test_a_save_has_an_unknown_outcome_if_the_folder_cannot_be_synced(tmp_path: 
     store = FileStore(tmp_path, "etcd-test")
     store.save(RECORD)
     folder = tmp_path / "etcd-test"
+    # Without read permission, files can be renamed, but the folder cannot be opened for fsync.
     folder.chmod(0o300)
     with pytest.raises(SaveUnknown, match="may not be durable"):
         store.save(NEXT)

@@ -24,10 +24,14 @@ def archive_and_list(folder: Path, files: dict[str, Path]) -> list[str]:
 
 
 def test_only_the_most_recent_versions_of_the_binaries_stay_archived(tmp_path: Path) -> None:
-    """Sets are listed newest first, without the current one.  Identical sets count once."""
+    """Sets are listed newest first, without the current one.  Identical sets count once.
+
+    SETS_TO_KEEP is 3, including the current set.  Each program's content is its version.
+    """
     folder = tmp_path / "programs"
     assert archive_and_list(folder, write_program(tmp_path, "1")) == []
     assert archive_and_list(folder, write_program(tmp_path, "1")) == []
+    # Backdate the existing set, so that the next one is clearly newer.
     for number, archive in enumerate(folder.iterdir(), 1):
         os.utime(archive, (number, number))
     assert archive_and_list(folder, write_program(tmp_path, "2")) == ["1"]
@@ -47,6 +51,7 @@ def test_an_archived_program_stays_executable_and_outlives_its_original(tmp_path
 
 
 def test_an_unusable_archive_folder_is_named_in_the_error(tmp_path: Path) -> None:
+    """The archive folder is the program itself, a file named etcd-of-mine."""
     files = write_program(tmp_path, "1")
     with pytest.raises(Unavailable, match="etcd-of-mine"):
         archive_programs(files["etcd"], files)

@@ -141,6 +141,7 @@ def test_a_save_has_an_unknown_outcome_if_zookeepers_response_is_delayed(
     """Reloading shows that the write succeeded, and the next save does not conflict with it."""
     writer.store.load()
     writer.store.save(RECORD)
+    # `line` is a TCP proxy.  It forwards the commit, but holds back the response until `thaw`.
     before_commit(writer.line.freeze_answers)
     began = time.monotonic()
     with pytest.raises(SaveUnknown, match="may or may not have been written"):
@@ -158,6 +159,7 @@ def test_a_save_reports_an_unknown_outcome_at_once_if_the_connection_drops(
     """The connection drops after the request was sent.  The save does not wait to time out."""
     long_session_writer.store.load()
     long_session_writer.store.save(RECORD)
+    # `line` is a TCP proxy.  It forwards the commit, but holds back the response.
     before_commit(long_session_writer.line.freeze_answers)
     raised: list[Exception] = []
 
@@ -185,7 +187,11 @@ def test_a_save_reports_an_unknown_outcome_at_once_if_the_connection_drops(
 def test_a_save_lost_in_transit_has_an_unknown_outcome_and_is_never_applied_later(
     writer: StoreClient, other_writer: StoreClient, before_commit
 ) -> None:
-    """The writer still gets a conflict if another session saves first."""
+    """The writer still gets a conflict if another session saves first.
+
+    `line` is a TCP proxy.  `freeze` holds back the commit, `cut` discards it with the connection,
+    and `thaw` and `mend` restore service.
+    """
     writer.store.load()
     writer.store.save(RECORD)
     before_commit(writer.line.freeze)
@@ -206,7 +212,10 @@ def test_a_save_lost_in_transit_has_an_unknown_outcome_and_is_never_applied_late
 def test_save_and_load_fail_while_zookeeper_is_disconnected_and_nothing_is_written(
     writer: StoreClient,
 ) -> None:
-    """A save fails at once.  A load fails after its timeout."""
+    """A save fails at once.  A load fails after its timeout.
+
+    `line` is a TCP proxy to ZooKeeper, which refuses connections from `cut` until `mend`.
+    """
     writer.store.load()
     writer.store.save(RECORD)
     writer.line.cut()
@@ -227,6 +236,7 @@ def test_the_first_load_waits_for_the_zookeeper_session_to_connect(writer: Store
 
 
 def test_the_store_works_in_a_new_session_after_the_old_one_expires(writer: StoreClient) -> None:
+    """The connection stays cut until ZooKeeper's `dump` no longer lists the session."""
     writer.store.load()
     writer.store.save(RECORD)
     before = writer.session.session_id
@@ -293,6 +303,7 @@ def test_a_stale_writer_cannot_overwrite_a_znode_that_was_recreated_by_hand(
 def test_a_writer_that_hangs_does_not_block_a_delete(
     writer: StoreClient, other_writer: StoreClient, before_commit
 ) -> None:
+    """The other scheduler deletes the record in the middle of this save, just before its commit."""
     writer.store.load()
     writer.store.save(RECORD)
     other_writer.store.load()
@@ -305,6 +316,11 @@ def test_a_writer_that_hangs_does_not_block_a_delete(
 def test_no_temporary_znode_remains_after_a_timed_out_save_and_a_successful_one(
     writer: StoreClient, path: str
 ) -> None:
+    """A save first creates a temporary child of the record's znode.
+
+    Responses are held back here, so the first save times out before its commit.  The next save
+    cleans up.
+    """
     writer.store.load()
     writer.store.save(RECORD)
     writer.line.freeze_answers()
@@ -320,6 +336,7 @@ def test_no_temporary_znode_remains_after_a_timed_out_save_and_a_successful_one(
 def test_saving_succeeds_even_if_the_znodes_acl_forbids_creating_children(
     writer: StoreClient, path: str
 ) -> None:
+    """A save normally creates a temporary child of the record's znode, which this ACL forbids."""
     writer.store.load()
     writer.store.save(RECORD)
     acl = [make_acl("world", "anyone", read=True, write=True)]
@@ -401,7 +418,11 @@ def test_the_store_keeps_its_session_and_can_save_after_a_zookeeper_restart(
 def test_no_confirmed_save_is_lost_when_the_zookeeper_leader_is_killed(
     tmp_path: Path, path: str
 ) -> None:
-    """Saves during the failover may be unknown or refused, but they never conflict."""
+    """Saves during the failover may be unknown or refused, but they never conflict.
+
+    The leader is killed at the 50th save.  The loop runs for at least 3 s more, and until another
+    save is confirmed.
+    """
     with real_zookeeper.zookeeper(3, tmp_path / "zk") as servers:
         url = ZooKeeperUrl.parse(servers.url(path))
         session = ZooKeeperSession(url, timeout_seconds=LONG_TIMEOUT)
