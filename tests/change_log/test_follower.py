@@ -221,23 +221,26 @@ def site(tmp_path):
 
 
 def test_every_etcd_write_becomes_restorable_within_the_upload_interval(site):
+    """The interval is 10 s.  The test writes for 60 s, in ticks of 0.25 s."""
     written = []
     for _ in range(240):
         site.run(TICK, writes_per_tick=2)
         written.append(site.etcd.revision)
         if len(written) > 32:
             assert site.verified_last_revision() >= written[-33]  # the revision eight seconds ago
-    assert len(site.segments()) <= 12
+    assert len(site.segments()) <= 12  # writes are batched into one file about every 6 s
     assert site.backup_requests == 0
 
 
 def test_an_idle_cluster_adds_about_six_small_change_log_files_an_hour(site):
+    """An empty file is stored every 600 s, to record that nothing was written."""
     site.run(3600)
     assert 6 <= len(site.segments()) <= 7
     assert sum(path.stat().st_size for path in site.segments()) < 2000
 
 
 def test_buffered_changes_are_stored_at_once_when_etcd_goes_down(site):
+    """The writes are at most 3 s old, and would normally stay buffered for 6 s."""
     site.run(2, writes_per_tick=1)
     site.run(1)
     site.etcd.up = False
@@ -247,11 +250,15 @@ def test_buffered_changes_are_stored_at_once_when_etcd_goes_down(site):
 
 def test_an_exiting_scheduler_stores_its_buffered_changes(site):
     site.write(3)
-    site.recorder.store_remaining()
+    site.recorder.store_remaining()  # the scheduler calls this when it exits
     assert site.verified_last_revision() == site.etcd.revision
 
 
 def test_deleting_an_older_backups_change_log_leaves_the_newest_writes_restorable(site):
+    """Writes during the second backup go to the first one's log folder, which is then deleted.
+
+    `site.backups` lists the completed backups, newest first.
+    """
     site.run(10, writes_per_tick=1)
     first, second = site.backups[0], site.back_up()
     site.backups = (first,)
@@ -265,6 +272,10 @@ def test_deleting_an_older_backups_change_log_leaves_the_newest_writes_restorabl
 
 
 def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
+    """The first scheduler crashes with buffered writes, and 500 more follow before the next watch.
+
+    The new scheduler must read them all from etcd's history, instead of requesting a backup.
+    """
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
     site.serving_from = site.now + 3  # members answer before a probe has shown a quorum
@@ -275,10 +286,11 @@ def test_the_next_scheduler_rereads_changes_that_were_not_stored(site):
 
 
 def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catching_up(site):
+    """An empty file would wrongly say that the cluster is still at the old revision."""
     site.run(9, writes_per_tick=1)
     site.run(10)
     before = site.segments()
-    site.start_scheduler()
+    site.start_scheduler()  # a new scheduler, whose watch has yet to get the next 5 writes
     site.write(5)
     site.etcd.delivers_changes = False
     site.run(10)
@@ -289,6 +301,10 @@ def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catchi
 
 
 def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site):
+    """A new scheduler catches up on 500 writes, and each upload takes 1.5 s.
+
+    A gap would make it request a backup.
+    """
     site.start_scheduler()
     site.write(500)
     site.store_delay = 1.5
@@ -300,6 +316,7 @@ def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site)
 
 @pytest.mark.parametrize("cause", ["backlog", "compaction"])
 def test_a_new_backup_is_requested_if_the_change_log_cannot_catch_up(site, cause):
+    """A new scheduler finds too many writes to read, or finds that etcd has compacted them."""
     site.run(9, writes_per_tick=1)
     site.start_scheduler()
     site.write(MAX_BACKLOG_REVISIONS + 1 if cause == "backlog" else 50)
@@ -312,7 +329,10 @@ def test_a_new_backup_is_requested_if_the_change_log_cannot_catch_up(site, cause
 
 
 def test_a_restore_stops_before_a_recorded_change_log_gap_instead_of_failing(site):
-    """The cluster may be lost before the new backup is complete."""
+    """A new scheduler skips a backlog that is too long, and marks its next file as "resumed".
+
+    The backup that it requests is never taken.  `site.plan(Source())` plans the latest restore.
+    """
     site.run(9, writes_per_tick=1)
     site.run(10)
     before, site.takes_requested_backups = site.etcd.revision, False
@@ -328,6 +348,10 @@ def test_a_restore_stops_before_a_recorded_change_log_gap_instead_of_failing(sit
 
 
 def test_a_change_log_gap_is_recorded_even_if_the_scheduler_exits_right_after_it(site):
+    """The watch skips a backlog that is too long, and no new backup is taken.
+
+    The file that is stored at the exit is marked as "resumed", so a restore stops before the gap.
+    """
     site.run(9, writes_per_tick=1)
     site.run(10)
     before, site.takes_requested_backups = site.etcd.revision, False
@@ -335,26 +359,31 @@ def test_a_change_log_gap_is_recorded_even_if_the_scheduler_exits_right_after_it
     site.write(MAX_BACKLOG_REVISIONS + 1)
     site.run(TICK, writes_per_tick=1)
     site.write(3)
-    site.recorder.store_remaining()
+    site.recorder.store_remaining()  # the scheduler calls this when it exits
     assert site.plan(Source()).revision == before
     assert sum("-resumed" in path.name for path in site.segments()) == 1
 
 
 def test_a_change_of_etcd_users_triggers_one_new_backup(site):
-    site.etcd.users = Users(1, True)
+    """The change log has only keys, so only a new backup can restore a change of users."""
+    site.etcd.users = Users(1, True)  # authentication is turned on
     site.run(60)
     assert site.backup_requests == 1
     assert site.backups[0].users == Users(1, True)
 
 
 def test_etcd_user_changes_made_while_no_scheduler_ran_trigger_a_backup(site):
-    site.start_scheduler()
-    site.etcd.users = Users(7, False)
+    site.start_scheduler()  # the new scheduler has not read from etcd yet
+    site.etcd.users = Users(7, False)  # the last backup has auth revision 1
     site.run(5)
     assert site.backup_requests == 1
 
 
 def test_unanswered_requests_for_a_new_backup_are_repeated_with_backoff(site):
+    """A change of users needs a backup, which is never taken.
+
+    The delay doubles from 5 s to 300 s.
+    """
     site.takes_requested_backups, site.etcd.users = False, Users(2, False)
     site.run(1800)
     assert 5 <= site.backup_requests <= 12
@@ -367,6 +396,7 @@ def test_a_change_log_that_reaches_its_segment_limit_triggers_a_new_backup(site)
 
 
 def test_a_short_backup_storage_outage_loses_no_changes(site):
+    """The 120 s of writes fit into the scheduler's memory, so the log needs no new backup."""
     site.target.unreachable = True
     site.run(120, writes_per_tick=1)
     assert site.follower.store_failure == "no connection"
@@ -376,6 +406,10 @@ def test_a_short_backup_storage_outage_loses_no_changes(site):
 
 
 def test_during_a_storage_outage_the_buffer_stays_bounded_and_keeps_the_newest_changes(tmp_path):
+    """The buffer holds 50,000 bytes, so older writes are dropped.
+
+    That gap needs one new backup.
+    """
     site = FollowerSite(tmp_path, tail_bytes=50_000)
     site.back_up()
     site.run(2)
@@ -391,6 +425,7 @@ def test_during_a_storage_outage_the_buffer_stays_bounded_and_keeps_the_newest_c
 
 
 def test_a_burst_of_large_writes_is_stored_at_once_in_bounded_segments(site):
+    """A file is due once 8 MiB are buffered, and ends with the write that exceeds that size."""
     site.write(40, size=1024 * 1024)
     site.run(1.5)
     assert site.verified_last_revision() == site.etcd.revision
@@ -398,13 +433,14 @@ def test_a_burst_of_large_writes_is_stored_at_once_in_bounded_segments(site):
 
 
 def test_the_last_writes_of_a_cluster_are_still_stored_after_a_restore_replaces_it(site):
+    """The old cluster's last writes are still buffered when a cluster with another ID appears."""
     site.run(2, writes_per_tick=1)
     site.run(1)
     old, backup = site.etcd, site.backups[0]
     site.etcd = FakeEtcd("c2")
     site.write(3)
     site.run(1)
-    assert site.verified_last_revision(backup, old) == old.revision
+    assert site.verified_last_revision(backup, old) == old.revision  # the old cluster's log
     site.back_up()
     site.run(5, writes_per_tick=1)
     site.run(10)
@@ -412,6 +448,8 @@ def test_the_last_writes_of_a_cluster_are_still_stored_after_a_restore_replaces_
 
 
 def test_the_change_log_records_when_the_cluster_becomes_read_only_and_writable_again(site):
+    """`closed_revision` is the revision at which an operator has stopped all writes, or else 0."""
+
     def is_closed():
         return site.stored_log().windows()[-1].closed
 
@@ -440,6 +478,10 @@ def test_change_log_files_are_encrypted_if_backup_public_keys_are_set(tmp_path):
 
 
 def test_a_new_backup_does_not_reuse_change_log_files_from_before_encryption_was_enabled(site):
+    """The writes after the second backup are stored unencrypted, in the first backup's folder.
+
+    A scheduler with a key must store them again, encrypted, in the second backup's folder.
+    """
     first, second = site.backups[0], site.back_up()
     site.backups = (first,)
     site.run(20, writes_per_tick=1)
@@ -456,6 +498,10 @@ def test_a_new_backup_does_not_reuse_change_log_files_from_before_encryption_was
 
 
 def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_used(site):
+    """The scheduler cannot reach etcd for 30 s, while clients keep writing.
+
+    The times of those writes are unknown, so a restore to 20 s into the outage uses its start.
+    """
     site.run(10, writes_per_tick=1)
     site.etcd.up, seen, cut_at = False, site.etcd.revision, site.unix_time()
     site.run(30, writes_per_tick=1)
@@ -468,6 +514,11 @@ def test_restoring_to_a_time_during_an_outage_reports_the_earlier_time_actually_
 
 
 def test_backup_requests_do_not_back_off_while_the_cluster_is_read_only(site):
+    """A change of users needs a backup, which is never taken.
+
+    Writes are stopped (`closed_revision`).  Clients are waiting, so the request is repeated every 5
+    s.
+    """
     site.takes_requested_backups, site.closed_revision = False, site.etcd.revision
     site.etcd.users = Users(2, True)
     site.run(60)
@@ -484,11 +535,11 @@ def stored_ttls(site, revision):
 
 @pytest.mark.parametrize("writes", [0, 1])
 def test_lease_ttls_are_restorable_even_if_they_were_fetched_long_after_the_write(site, writes):
-    """Fetching the TTLs takes 30 s, and continues across a new watch and a new backup."""
+    """Fetching 3,000 TTLs takes 30 s, and continues across a new watch and a new backup."""
     site.etcd.ttls = {lease: 1000 + lease for lease in range(1, 3001)}
-    site.write(leases=site.etcd.ttls)
+    site.write(leases=site.etcd.ttls)  # revision 2
     site.run(10, writes)
-    assert 0 in stored_ttls(site, 2).values()
+    assert 0 in stored_ttls(site, 2).values()  # 0 stands for a TTL that is not known yet
     site.recorder.stop_watch()
     site.back_up()
     site.run(30, writes)
@@ -497,6 +548,7 @@ def test_lease_ttls_are_restorable_even_if_they_were_fetched_long_after_the_writ
 
 
 def test_a_reused_lease_id_is_restored_with_the_ttl_that_it_had_at_that_revision(site):
+    """Lease 7 is used by the writes with revisions 2 and 3, and has a different TTL each time."""
     for ttl in (5, 3600):
         site.etcd.ttls[7] = ttl
         site.write(leases=[7])
@@ -506,6 +558,10 @@ def test_a_reused_lease_id_is_restored_with_the_ttl_that_it_had_at_that_revision
 
 
 def test_the_change_log_is_not_finalized_until_lease_ttls_are_stored(site):
+    """Revision 2 uses lease 7, and then writes are stopped.  etcd reveals the TTL only later.
+
+    A plan is `closed` if the stored log is marked as complete.
+    """
     site.write(leases=[7])
     site.closed_revision = site.etcd.revision
     site.run(10)
@@ -517,7 +573,8 @@ def test_the_change_log_is_not_finalized_until_lease_ttls_are_stored(site):
 
 
 def test_a_backup_is_requested_when_etcds_auth_status_becomes_readable_again(site):
-    site.etcd.users = Users(0, None)
+    """A backup that was taken while the users were unknown is replaced once they are known."""
+    site.etcd.users = Users(0, None)  # etcd does not reveal its users
     site.run(20, writes_per_tick=1)
     site.back_up()
     site.run(20)
@@ -553,6 +610,10 @@ with_clock_steps = pytest.mark.parametrize("step", [7200, 30, -30, -7200])
 
 @with_clock_steps
 def test_a_brief_clock_step_does_not_shift_restore_times(site, step):
+    """The system clock is wrong by `step` seconds for 12 s, which the change log must ignore.
+
+    `write_for` returns the revision at each of several true times.  A restore must agree with it.
+    """
     expected = write_for(site, 40)
     site.clock_error = step
     expected |= write_for(site, 12)
@@ -566,6 +627,11 @@ def test_a_brief_clock_step_does_not_shift_restore_times(site, step):
 
 @with_clock_steps
 def test_restoring_by_time_is_refused_until_a_corrected_clock_has_settled(tmp_path, step):
+    """The scheduler starts with a wrong clock, and trusts the correction only after SETTLE_SECONDS.
+
+    `write_for` returns the revision at each of several true times.  `revisions_restored_at` omits
+    the times that a restore refuses.
+    """
     site = FollowerSite(tmp_path)
     site.clock_error = step
     site.start_scheduler()
@@ -585,6 +651,11 @@ def test_restoring_by_time_is_refused_until_a_corrected_clock_has_settled(tmp_pa
 
 
 def test_restoring_to_a_time_that_clock_skew_between_schedulers_made_ambiguous_fails(site):
+    """After 100 s, a scheduler whose clock is 56 s behind takes over, so 44 s to 100 s occur twice.
+
+    `write_for` returns the revision at each of several true times.  `revisions_restored_at` omits
+    the times that a restore refuses.
+    """
     expected = write_for(site, 40)
     write_for(site, 8)
     ambiguous = write_for(site, 32)

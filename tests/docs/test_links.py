@@ -20,7 +20,7 @@ def test_links_point_to_existing_files_and_headings(page):
 def test_the_index_lists_every_page():
     index = ROOT / "docs/README.md"
     linked = {index.parent / link for link in LINK.findall(index.read_text())}
-    assert {*index.parent.rglob("*.md")} - linked == {index}
+    assert {*index.parent.rglob("*.md")} - linked == {index}  # only the index itself has no link
 
 
 def test_every_docs_link_in_source_and_config_files_has_an_existing_target():

@@ -23,6 +23,7 @@ FIELDS = {
 
 
 def test_the_guides_marathon_app_has_only_valid_fields_and_types():
+    """FIELDS has the Marathon fields that the guide's JSON should use, and their types."""
     app = _app()
     assert {name: type(value) for name, value in app.items()} == FIELDS
     # Environment values must be strings.

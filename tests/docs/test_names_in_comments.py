@@ -97,10 +97,11 @@ def name_exists(quoted, path):
 
 
 def test_code_names_quoted_in_comments_exist():
+    """A name in backticks, in any comment or docstring, must be a file or appear in the source."""
     missing = [
         f"{path.relative_to(ROOT)}:{line}: {quoted}"
         for path in SOURCES
-        for line, text in parsed(path)[0]
+        for line, text in parsed(path)[0]  # the file's comments and docstrings
         for quoted in QUOTED.findall(text)
         if not name_exists(quoted, path)
     ]

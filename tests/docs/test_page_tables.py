@@ -32,6 +32,10 @@ def section(page, heading):
 
 @pytest.mark.parametrize("heading", FLAGS_BY_HEADING)
 def test_each_commands_section_lists_or_links_to_exactly_its_flags(heading):
+    """A section has table rows for its own flags, and links to the groups of flags that it shares.
+
+    Each flag's row, wherever it is, must show the flag's help text and its default.
+    """
     page = commands.page()
     text = section(page, heading)
     if heading == ctl.PROGRAM:
@@ -53,10 +57,12 @@ def test_each_commands_section_lists_or_links_to_exactly_its_flags(heading):
 
 
 def test_the_command_reference_has_no_duplicate_flag_rows():
+    # Every row of the page's flag tables occurs exactly once.
     assert {*Counter(FLAG_ROW.findall(commands.page())).values()} == {1}
 
 
 def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
+    """Each kind of finding has a table row.  Each reason code is either in a table or in a list."""
     page = codes.page()
     first_cells = " ".join(re.findall(r"(?m)^\| (`.*?) \|", section(page, "Findings")))
     assert sorted(re.findall(r"\w+", first_cells)) == sorted(kind.value for kind in FindingKind)
@@ -67,12 +73,14 @@ def test_the_reference_page_of_status_codes_lists_each_code_exactly_once():
 
 
 def test_the_status_codes_page_has_no_empty_cell_and_no_unclear_placeholder():
+    """Placeholders are in italics.  Unclear JSON keys, such as `said`, must get a better label."""
     page = codes.page()
     assert not re.findall(r"\| +\||\*(?:said|given|because|theirs|has|runs)\*", page)
     assert "| *detail* | `said` |" in page
 
 
 def test_the_metrics_page_lists_exactly_the_exported_metrics_and_labels():
+    """Both sides are reduced to "name,label,label".  `exported_series` has "name,label=value"."""
     rows = re.findall(r"(?m)^\| `(\w+)` \| \w+ \|(.*?)\|", metrics.page())
     listed = [",".join([name, *sorted(re.findall(r"\w+", labels))]) for name, labels in rows]
     scraped = {
@@ -96,6 +104,7 @@ def test_every_built_in_fault_is_described_once(monkeypatch):
 def test_every_option_of_the_simulation_is_listed_with_its_default():
     rows = dict(re.findall(r"(?m)^\| `(\w+)` \| (.*)", section(simulation.page(), "Options")))
     assert rows.keys() == inspect.signature(Options).parameters.keys()
+    # Two sample rows show the default, and then the description.
     assert rows["faults"].startswith("`{}` | The names of the faults")
     assert rows["faults_wanted"].startswith("`8` | How many faults")
 

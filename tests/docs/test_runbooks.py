@@ -16,6 +16,7 @@ RUNBOOKS = (ROOT / "docs" / PAGE).read_text()
 
 @pytest.mark.parametrize("rule", rules(), ids=lambda rule: rule["alert"])
 def test_each_alert_links_to_a_runbook_that_has_all_required_sections(rule):
+    """A runbook's paragraphs begin with the labels in PARTS, such as "Impact:", in that order."""
     name, annotations = rule["alert"], rule["annotations"]
     address = f"{PAGE}#{name.lower()}"
     assert annotations["runbook_url"] == f"docs/{address}"

@@ -132,6 +132,10 @@ def strings(value):
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: str(file.relative_to(ROOT)))
 def test_every_documented_command_flag_and_metric_exists(file):
+    """`mistakes` returns each command, flag, variable, make target or metric that does not exist.
+
+    Pages about benchmarks may also use the flags of the benchmark scripts.
+    """
     text = file.read_text()
     if file.suffix == ".yaml":
         comments = re.findall(r"^ *#(.*)", text, re.MULTILINE)

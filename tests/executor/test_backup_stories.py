@@ -23,6 +23,10 @@ def deliver_reports(world: World) -> None:
 
 
 def test_a_repeated_backup_command_uploads_once_and_reports_the_status() -> None:
+    """The simulated upload has 3 bytes, the hash "ab" and the tag "t", at revision 1 and term 2.
+
+    The orders come from epoch 4.  One that is repeated after the upload gets the same report again.
+    """
     world = serving_world()
     world.order(backup())
     world.order(backup())
@@ -41,6 +45,7 @@ def test_a_repeated_backup_command_uploads_once_and_reports_the_status() -> None
 
 
 def test_upload_progress_is_reported() -> None:
+    """The simulated upload has 3 bytes, and reports its progress once, after the first byte."""
     world = serving_world()
     world.order(backup())
     world.settle()
@@ -60,7 +65,7 @@ def test_a_failed_backup_reports_its_reason_and_is_not_retried() -> None:
 
 def test_a_second_backup_starts_only_after_the_first_has_stopped() -> None:
     world = serving_world()
-    world.order(backup())
+    world.order(backup())  # the backup called NAME
     world.order(backup(OTHER_BACKUP))
     assert [stop.name for stop in world.pending_of(StopBackup)] == [NAME]
     assert [sending.name for sending in world.pending_of(SendBackup)] == [NAME]
@@ -70,6 +75,7 @@ def test_a_second_backup_starts_only_after_the_first_has_stopped() -> None:
 
 
 def test_a_cancel_stops_only_the_backup_that_it_names() -> None:
+    """`backup` and `cancel` refer to the backup NAME, unless they are given another name."""
     world = serving_world()
     world.order(backup())
     world.order(cancel(OTHER_BACKUP))
@@ -116,6 +122,7 @@ def test_a_backup_fails_if_etcd_is_not_serving() -> None:
 
 
 def test_the_upload_of_a_saved_snapshot_continues_while_the_member_is_reseeded() -> None:
+    """This backup uploads the snapshot file of a stopped member, so it does not depend on etcd."""
     world = held_world()
     saved, order = world.report.snapshot, backup_kept(world)
     assert saved is not None
@@ -123,7 +130,7 @@ def test_the_upload_of_a_saved_snapshot_continues_while_the_member_is_reseeded()
     [sending] = world.pending_of(SendBackup)
     assert sending.kept is not None
     assert sending.kept.sha256 == saved.sha256
-    world.order(seed(world))
+    world.order(seed(world))  # restore that snapshot, and start etcd on it
     for command in [c for c in world.pending if c is not sending]:
         world.complete(command)
     assert not world.pending_of(StopBackup)
@@ -135,8 +142,8 @@ def test_the_upload_of_a_saved_snapshot_continues_while_the_member_is_reseeded()
 
 def test_a_saved_snapshot_can_still_be_uploaded_after_the_reseed_is_cancelled() -> None:
     world = held_world()
-    order = backup_kept(world)
-    world.order(release(3))
+    order = backup_kept(world)  # upload the snapshot that was saved for reseed 2
+    world.order(release(3))  # a later generation cancels that reseed, and etcd restarts
     world.settle()
     world.order(order)
     world.settle()
@@ -156,8 +163,8 @@ def test_a_path_that_is_not_one_of_the_executors_saved_snapshots_is_not_uploaded
 
 def test_killing_the_task_cancels_its_backup() -> None:
     world = held_world()
-    order = backup_kept(world)
-    world.order(seed(world))
+    order = backup_kept(world)  # upload the snapshot that was saved for a reseed
+    world.order(seed(world))  # the reseed starts etcd again
     world.settle()
     world.order(order)
     world.feed(KillAsked(task_id=TASK, grace_seconds=None))
@@ -165,6 +172,7 @@ def test_killing_the_task_cancels_its_backup() -> None:
 
 
 def test_backup_commands_from_a_superseded_scheduler_are_refused() -> None:
+    """Epoch 4 can neither interrupt the backup NAME of epoch 9, nor start its own afterwards."""
     world = serving_world()
     world.order(backup(epoch=9))
     world.order(backup(OTHER_BACKUP, epoch=4))
@@ -176,6 +184,7 @@ def test_backup_commands_from_a_superseded_scheduler_are_refused() -> None:
 
 
 def test_upload_secrets_appear_in_no_repr_or_log_message() -> None:
+    """The order's upload URL and its Authorization header both contain the secret "planted"."""
     world = serving_world()
     world.order(backup())
     assert "planted" not in repr(world.model)

@@ -47,6 +47,7 @@ def first_start_command(world: World, spec: MemberSpec) -> StartEtcd:
 def test_each_member_of_a_new_cluster_starts_etcd_after_the_previous_member(
     name: str, after: AwaitedPeer | None
 ) -> None:
+    """--initial-cluster lists etcd-1 to etcd-3.  Later members wait longer for a missing peer."""
     assert first_start_command(World(), evolve(THIRD_MEMBER, name=name)).after == after
 
 
@@ -64,7 +65,7 @@ def test_outside_a_bootstrap_etcd_starts_without_waiting_for_a_peer(spec: Member
 
 def test_a_crashed_etcd_restarts_without_waiting_for_a_peer() -> None:
     world = World()
-    first_start_command(world, THIRD_MEMBER)
+    first_start_command(world, THIRD_MEMBER)  # only this first start waits for etcd-2
     world.settle()
     world.etcd_exits(1)
     world.settle()
@@ -85,7 +86,7 @@ def test_etcd_starts_when_the_peer_answers(tmp_path: Path) -> None:
         with peer.accept()[0] as connection, connection.makefile("rb") as request:
             while request.readline().strip():
                 pass
-            assert posted.queue.empty()
+            assert posted.queue.empty()  # etcd has not started yet
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
             posted.next(ev.EtcdStarted)
 

@@ -35,6 +35,7 @@ def serving_with_tls() -> World:
 
 
 def test_etcd_waits_for_its_certificate() -> None:
+    """The simulated executor's first key has the public part "key 1", and is in the file "key"."""
     world = launched_with_tls()
     assert world.started == []
     assert [request.public_key for request in world.certificate_requests] == ["key 1"]
@@ -68,7 +69,7 @@ def test_a_member_without_tls_makes_no_key() -> None:
 
 
 def test_an_unanswered_certificate_request_is_repeated_with_the_same_key() -> None:
-    """Mesos delivers a message at most once; a scheduler may not be there yet."""
+    """The request is repeated every second, because Mesos may lose it, or no scheduler may run."""
     world = launched_with_tls()
     world.pass_time(3.5)
     world.settle()
@@ -77,7 +78,7 @@ def test_an_unanswered_certificate_request_is_repeated_with_the_same_key() -> No
 
 
 def test_the_certificate_is_renewed_when_due_without_restarting_etcd() -> None:
-    """The key stays the same."""
+    """The first certificate is due for renewal after 10 days.  The key, "key 1", stays the same."""
     world = serving_with_tls()
     world.pass_time(9.9 * DAY)
     world.settle()
@@ -89,10 +90,11 @@ def test_the_certificate_is_renewed_when_due_without_restarting_etcd() -> None:
     [install] = world.pending_of(InstallCertificate)
     assert install.certificate == "another"
     world.settle()
-    assert (world.started, world.model.phase) == ([1], "running")
+    assert (world.started, world.model.phase) == ([1], "running")  # still the first etcd
 
 
 def test_an_unanswered_renewal_request_is_repeated_once_a_minute() -> None:
+    """The renewal is due after 10 days.  The next 600 s should then have about 10 requests."""
     world = serving_with_tls()
     world.pass_time(10 * DAY)
     earlier_requests = len(world.certificate_requests)
@@ -110,14 +112,17 @@ def test_an_unusable_certificate_is_logged_and_another_is_requested() -> None:
     world.fail(world.pending_of(InstallCertificate)[0], "key values mismatch")
     assert "key values mismatch" in world.model.log_message
     earlier_requests = len(world.certificate_requests)
-    world.pass_time(61.0)
+    world.pass_time(61.0)  # a failed renewal is retried after a minute
     world.settle()
     assert len(world.certificate_requests) > earlier_requests
     assert world.model.phase == "running"
 
 
 def test_the_executor_requests_a_certificate_only_once_a_minute_if_the_ca_has_expired() -> None:
-    """Each rejected certificate adds a line to the log."""
+    """Each rejected certificate adds a line to the log, so the requests must be rare.
+
+    The renewal is due after 30 s, and every answer is expired.  300 s then allow about 6 requests.
+    """
     world = launched_with_tls()
     world.order(new_certificate(renew_after=30.0))
     world.settle()
@@ -134,16 +139,20 @@ def test_the_executor_requests_a_certificate_only_once_a_minute_if_the_ca_has_ex
 
 def test_a_crashed_etcd_restarts_without_waiting_for_a_new_certificate() -> None:
     world = serving_with_tls()
-    world.disconnect()
+    world.disconnect()  # no certificate can arrive now
     world.etcd_exits(1)
     world.pass_time(5.0)
     world.settle()
-    assert world.started == [1, 2]
+    assert world.started == [1, 2]  # a second etcd process has started
 
 
 @pytest.mark.parametrize("renew", [False, True])
 def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
-    """The new scheduler may also have the certificate renewed early."""
+    """The new scheduler, with epoch 4, may also have the certificate renewed early.
+
+    The first certificate accounts for one report and one request.  EXPIRY_READ is the simulated
+    reading of the certificate files.
+    """
     world = serving_with_tls()
     world.order(DescribeCertificates(task_id=TASK, epoch=4, renew=renew))
     world.settle()
@@ -157,7 +166,10 @@ def test_the_certificates_expiry_is_reported_to_a_new_scheduler(renew) -> None:
     [("its certificate is not trusted: certificate has expired", 3), ("no space left", 0)],
 )
 def test_a_certificate_that_the_loaded_cas_reject_is_reported(reason, epoch) -> None:
-    """A restart would help then, but not with a full disk."""
+    """The report has the epoch of the certificate's sender, 3, or 0 if the CAs did not reject it.
+
+    A restart would help after a rejection, but not with a full disk.
+    """
     world = serving_with_tls()
     world.order(new_certificate("another"))
     world.fail(world.pending_of(InstallCertificate)[0], reason)

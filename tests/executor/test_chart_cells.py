@@ -190,7 +190,10 @@ def sample_events(name: str, world: World) -> Iterator[Event]:
 def test_every_event_in_every_phase_is_handled_unless_the_statechart_forbids_it(
     phase: str, name: str
 ) -> None:
-    """A legal step ends in a known phase, and its wake-up time, if any, is in the future."""
+    """A legal step ends in a known phase, and its wake-up time, if any, is in the future.
+
+    `sample_events` yields variants of the event `name`.  In a final phase, they change nothing.
+    """
     world = WORLD_BY_PHASE[phase]()
     model = world.model
     assert model.phase == phase
@@ -209,5 +212,5 @@ def test_every_event_in_every_phase_is_handled_unless_the_statechart_forbids_it(
 
 
 def test_the_test_setups_cover_every_executor_phase() -> None:
-    """The parameters of the previous test therefore cover the whole chart."""
+    """The test of every event in every phase needs a setup for each state of the statechart."""
     assert set(WORLD_BY_PHASE) == set(DEFINITION.states)

@@ -31,12 +31,15 @@ DESCRIBE = DescribeCopy(task_id=TASK, epoch=99)
 def test_the_executor_describes_its_etcd_data_to_any_scheduler_without_changing_state(
     phase: str, epoch: int
 ) -> None:
-    """A scheduler with an old record has a low epoch, and needs the answer most."""
+    """A scheduler with an old record has a low epoch, and needs the answer most.
+
+    The simulated data directory has CLUSTER_ID and revision 7.  A "retired" member was removed.
+    """
     world = WORLD_BY_PHASE[phase]()
     record = world.model.record
     world.order(DescribeCopy(task_id=TASK, epoch=epoch))
     world.complete(world.pending_of(ReadCopy)[0])
-    world.complete(world.pending[-1])
+    world.complete(world.pending[-1])  # send the report
     assert world.model.record == record
     assert world.copy_reports == [
         CopyReport(
@@ -66,11 +69,12 @@ def test_the_executor_describes_its_etcd_data_only_after_a_directory_move_has_fi
 
 
 def test_the_data_directory_is_read_again_if_a_reseed_began_during_the_read() -> None:
+    """The first read finds nothing, because the reseed is moving the data.  It is not reported."""
     world = held_world()
     world.order(DESCRIBE)
     world.order(seed(world))
     world.pending.remove(world.pending_of(ReadCopy)[0])
-    world.feed(ev.CopyRead())
+    world.feed(ev.CopyRead())  # the result for an empty directory
     world.settle()
     assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
 
@@ -80,7 +84,7 @@ def test_the_executor_reports_having_no_etcd_data_after_an_invalid_task_launch()
     world.boot()
     world.feed(ev.TaskLaunched(task_id=TASK, data=b"{", task_info="{}"))
     world.order(DESCRIBE)
-    world.complete(world.pending[-1])
+    world.complete(world.pending[-1])  # send the report
     assert [(report.cluster_id, report.revision) for report in world.copy_reports] == [("", 0)]
 
 
@@ -98,7 +102,7 @@ def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
         return posted.next(ev.CopyRead)
 
     with closing(adapter):
-        assert read_copy() == ev.CopyRead()
+        assert read_copy() == ev.CopyRead()  # no data directory exists yet
         with etcd_cluster(version, 1, tmp_path) as cluster:
             [member] = cluster.members
             cluster_id = member.status().cluster_id
@@ -125,7 +129,9 @@ def test_the_cluster_id_and_revision_are_read_from_the_data_directory(
             assert_copy_reaches(42)
             member.kill()
             assert read_copy() == ev.CopyRead(cluster_id=cluster_id, revision=42, members=(listed,))
+            # With a damaged database, only the cluster ID is still known.
             (member.folder / "data/member/snap/db").write_bytes(b"\xff" * 9000)
             assert read_copy() == ev.CopyRead(cluster_id=cluster_id)
+            # etcd receives a snapshot from its leader in such a file.
             (member.folder / "data/member/snap/tmp123").write_bytes(bytes(500))
             assert read_copy().incoming_bytes == 500

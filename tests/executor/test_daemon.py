@@ -149,7 +149,7 @@ def test_a_restarted_agent_receives_the_updates_that_it_missed(daemon: ExecutorP
     assert [t["task_id"]["value"] for t in subscription["unacknowledged_tasks"]] == [TASK]
     assert "signal 9" in daemon.agent.next_update(healthy=False)["message"]
     assert daemon.wait_until_serving() != pid
-    daemon.agent.cut()
+    daemon.agent.cut()  # close the connection, now that all updates are acknowledged
     next_subscription = daemon.agent.next_subscription()
     assert next_subscription == {"unacknowledged_tasks": [], "unacknowledged_updates": []}
 
@@ -218,13 +218,14 @@ def test_a_status_update_that_the_agent_rejected_is_not_resent_when_resubscribin
         lambda: "gave up reporting TASK_RUNNING" in log.read_text(),
         "the agent has refused the updates",
     )
-    daemon.agent.cut()
+    daemon.agent.cut()  # close the connection, so that the executor subscribes again
     assert daemon.agent.next_subscription()["unacknowledged_updates"] == []
 
 
 def test_core_dumps_are_disabled_for_the_executor_and_etcd(daemon: ExecutorProcess) -> None:
     """A core file holds the private key, and any user who may read the logs could read it."""
     before = resource.getrlimit(resource.RLIMIT_CORE)
+    # The executor inherits the highest limit, so it must lower the limit itself.
     resource.setrlimit(resource.RLIMIT_CORE, (before[1], before[1]))
     try:
         etcd = daemon.start_member()
@@ -243,6 +244,7 @@ def test_the_executor_writes_its_log_etcds_log_and_its_state_file_to_the_sandbox
     log = daemon.sandbox / "executor.log"
     until(lambda: "now=running" in log.read_text(), "the log shows the running phase")
     assert '"level":"info"' in (daemon.sandbox / "etcd.log").read_text()
+    # The state file has the epoch of the scheduler that launched the task.
     assert json.loads((daemon.sandbox / "executor.json").read_text())["epoch"] == 1
 
 
@@ -293,7 +295,10 @@ def test_the_executor_connects_to_an_agent_over_tls(
 def test_a_tls_mismatch_names_the_agent_flag_that_fixes_it(
     daemon: ExecutorProcess, tmp_path: Path, lacks: str
 ) -> None:
-    """The hint is derived from the end of the executor's stderr."""
+    """The agent requires TLS and a client certificate.  `lacks` says why the executor fails.
+
+    The scheduler derives the hint in `cause` from the end of the executor's stderr.
+    """
     for name in ("front", "another"):
         (tmp_path / name).mkdir()
     stderr = tmp_path / "stderr"

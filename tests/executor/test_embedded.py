@@ -37,6 +37,7 @@ def launch(host):
 
 
 def test_etcd_outlives_the_thread_that_started_the_executor_and_stops_with_the_executor(host):
+    """`host` is a sandbox with a scripted agent.  The executor runs inside the test's process."""
     config = ExecutorConfig(etcd_bin=str(binary(host.version)), tls=True)
 
     def start():
@@ -49,8 +50,8 @@ def test_etcd_outlives_the_thread_that_started_the_executor_and_stops_with_the_e
             with ThreadPoolExecutor() as thread:
                 pid = thread.submit(start).result()
             with pytest.raises(EtcdMesosError, match="the sandbox cannot be locked"):
-                Executor(config).run()
-            host.put("key")
+                Executor(config).run()  # a second executor in the same sandbox
+            host.put("key")  # etcd still serves, although the thread has exited
             assert not process_exited(pid)
         assert process_exited(pid)
         host.agent.next_update(state="TASK_KILLED")

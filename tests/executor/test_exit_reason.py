@@ -74,7 +74,10 @@ def test_a_logged_error_is_escaped_and_truncated() -> None:
     ],
 )
 def test_a_truncated_log_entry_is_reported_as_text_not_raw_json(length: int, expected: str) -> None:
-    """A full disk can cut the entry off anywhere."""
+    """A full disk can cut the entry off anywhere.
+
+    999 characters keep the message and the error, 76 only the message, and 30 neither.
+    """
     fatal = '{"level":"fatal","caller":"batch_tx.go:282","msg":"failed to commit tx",'
     fatal += '"error":"write db: no space left on device","stacktrace":"go.etcd.io'
     log = '{"level":"info","msg":"serving"}\n' + fatal[:length]

@@ -211,8 +211,14 @@ TWO_SCHEDULERS = (*ONE_ATTEMPT, hold(2, epoch=5), evolve(release(2), epoch=5))
 def test_commands_to_stop_and_resume_etcd_are_obeyed_in_every_interleaving(
     orders, exits, faults, seconds
 ):
+    """Each of `orders` may arrive at any moment and repeatedly, within a limit of exits and faults.
+
+    The search fails if two etcds run, if etcd runs after a stop was confirmed, or if the last valid
+    order is never obeyed.  `seconds` limits the simulated time.
+    """
     result = explore_orders(CONTROLLER, orders, exits=exits, faults=faults, seconds=seconds)
     assert result, str(result)
+    # The search must have reached all of these phases.
     assert {"starting", "running", "restarting", "holding", "held"}.isdisjoint(result.unreached)
 
 
@@ -270,6 +276,10 @@ def misses_an_early_release(context):
 def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_executor(
     name, bug, orders, seconds, message
 ):
+    """`bug` replaces the statechart's function `name`, and the search must fail with `message`.
+
+    The executor's own invariant checks are off, so the search's checks must find the bug.
+    """
     planted = CONTROLLER.without_invariants().variant(**{name: bug})
     result = explore_orders(planted, orders, exits=1, faults=1, seconds=seconds)
     assert result.counterexample is not None, result

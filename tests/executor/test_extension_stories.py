@@ -25,6 +25,10 @@ def world_with_extended_snapshot() -> World:
 
 
 def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original() -> None:
+    """The stopped member has a snapshot at revision 5, and a copy extended to revision 9.
+
+    `extend` orders the replay of the change log, and `seed` the start of the new cluster.
+    """
     world = world_with_extended_snapshot()
     original, extended = world.report.snapshot, world.report.extended
     assert (world.report.standing, original.revision, extended.revision) == (
@@ -33,7 +37,7 @@ def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original
         9,
     )
     world.order(extend())
-    assert not world.pending_of(WriteExtended)
+    assert not world.pending_of(WriteExtended)  # a repeated order is not carried out again
     world.order(seed(world))
     assert [command.snapshot for command in world.pending_of(RestoreSeed)] == [extended.path]
     world.settle()
@@ -42,8 +46,12 @@ def test_a_reseed_uses_the_snapshot_with_replayed_changes_and_keeps_the_original
 
 
 def test_executor_reports_omit_an_unset_optional_snapshot_field() -> None:
+    """The field "extended" describes a snapshot onto which the change log was replayed.
+
+    It is unset before a replay, after the reseed is cancelled, and once the next reseed begins.
+    """
     assert b'"extended"' not in encode(held_world().report)
-    for order in (release(), hold(3)):
+    for order in (release(), hold(3)):  # 3 is the generation of the next reseed
         world = world_with_extended_snapshot()
         world.order(order)
         world.settle()
@@ -52,10 +60,10 @@ def test_executor_reports_omit_an_unset_optional_snapshot_field() -> None:
 
 def test_replaying_the_change_log_is_refused_unless_etcd_is_stopped_and_has_a_snapshot() -> None:
     world = leaderless_world()
-    world.order(extend())
+    world.order(extend())  # replay the change log, while etcd still runs
     world.settle()
     assert (world.report.failed, world.report.reason) == ("extend", "not held")
-    world.order(hold())
+    world.order(hold())  # stop etcd, without taking a snapshot first
     finish_stopping(world)
     world.order(extend())
     world.settle()
@@ -63,6 +71,7 @@ def test_replaying_the_change_log_is_refused_unless_etcd_is_stopped_and_has_a_sn
 
 
 def test_a_failed_second_change_log_replay_keeps_the_result_of_the_first() -> None:
+    """The first replay has extended the snapshot to revision 9.  The second goes to a new file."""
     world = world_with_extended_snapshot()
     first = world.report.extended
     world.order(extend(revision=12))
@@ -74,7 +83,10 @@ def test_a_failed_second_change_log_replay_keeps_the_result_of_the_first() -> No
 
 
 def test_a_failed_change_log_replay_is_not_reported_to_the_next_scheduler() -> None:
-    """The extension may fail before or after the takeover."""
+    """The replay downloads from the scheduler, so it may fail only because that has exited.
+
+    The scheduler with epoch 4 orders the replay, which fails `before` or after epoch 5 takes over.
+    """
     for before in (True, False):
         world = held_world()
         world.order(extend())
@@ -90,15 +102,18 @@ def test_a_failed_change_log_replay_is_not_reported_to_the_next_scheduler() -> N
 def test_a_command_to_start_the_new_cluster_cancels_a_running_change_log_replay() -> None:
     world = held_world()
     original = world.report.snapshot
-    world.order(extend())
-    world.order(seed(world, sha256=original.sha256))
+    world.order(extend())  # the replay begins, and does not finish
+    world.order(seed(world, sha256=original.sha256))  # start from the original snapshot
     world.complete(*world.pending_of(CancelWork))
     world.settle()
     assert world.report.standing is ExecutorState.SEEDED
 
 
 def test_after_a_change_log_replay_the_original_snapshot_may_be_deleted_to_free_space() -> None:
-    """If the seed then fails, the member reports no snapshot that it lacks."""
+    """The new cluster is restored from the extended snapshot, so the original one is spare.
+
+    If the restore deletes the original and then fails, the member must no longer report it.
+    """
     world = world_with_extended_snapshot()
     original = world.report.snapshot
     world.order(seed(world))

@@ -53,7 +53,10 @@ def crash_etcd(world: World, times: int, log: str = BAD_OPTION, **details: bool)
 
 
 def test_the_executor_reports_a_crash_loop_and_restarts_etcd_until_it_serves() -> None:
-    """The report comes when a task without data would fail, and is not repeated."""
+    """The status says that etcd is down once 5 restarts have failed, and is not repeated.
+
+    Each simulated crash has status 2 and logs BAD_OPTION.  After the last restart, etcd stays up.
+    """
     world = serving_world()
     crash_etcd(world, RESTARTS_MAX)
     assert DOWN not in last_status_data(world)
@@ -81,7 +84,10 @@ def test_the_executor_reports_a_crash_loop_and_restarts_etcd_until_it_serves() -
 
 @pytest.mark.parametrize("disk_full", [False, True])
 def test_a_crash_loop_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -> None:
-    """A bootstrap or a rollout learns the cause, and can try elsewhere."""
+    """No data can be lost, so the task fails, and the scheduler can try another agent.
+
+    Each simulated crash logs BAD_OPTION.
+    """
     world = World()
     world.boot()
     world.feed(launch_event())
@@ -93,6 +99,7 @@ def test_a_crash_loop_fails_the_task_if_etcd_never_wrote_data(disk_full: bool) -
 
 
 def test_data_inherited_from_an_earlier_task_is_kept_even_if_etcd_cannot_start() -> None:
+    """The task must not fail, because Mesos deletes the sandbox of a finished task."""
     world = World()
     world.boot()
     world.feed(launch_event(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
@@ -123,11 +130,14 @@ def test_the_executor_reports_a_full_disk_as_the_cause_of_an_etcd_crash(
     assert world.copy_reports[-1].down == Down.DISK_FULL
     restart_etcd(world)
     crash_etcd(world, 1)
-    assert DOWN not in last_status_data(world)
+    assert DOWN not in last_status_data(world)  # one ordinary crash is not a crash loop
 
 
 def test_etcd_is_no_longer_reported_down_once_it_stops_crashing() -> None:
-    """etcd now waits for a quorum, and the scheduler must not wait for free space instead."""
+    """A restarted etcd that stays alive is not down, even if it answers no probe.
+
+    It now waits for a quorum, and the scheduler must not wait for free space instead.
+    """
     world = serving_world()
     crash_etcd(world, 1, disk_full=True)
     restart_etcd(world)
@@ -141,7 +151,7 @@ def test_etcd_is_no_longer_reported_down_once_it_stops_crashing() -> None:
 
 @pytest.mark.parametrize("wait_status", [0, 1])
 def test_a_removed_member_stays_down_until_the_scheduler_kills_it(wait_status: int) -> None:
-    """The member confirms a hold, and is not restarted after the release either."""
+    """The member obeys a reseed's stop order (hold), but does not restart on its release."""
     world = serving_world()
     world.etcd_exits(
         wait_status, f'{{"level":"warn","msg":"server error","error":"{MEMBER_REMOVED_MESSAGE}"}}\n'
@@ -156,7 +166,7 @@ def test_a_removed_member_stays_down_until_the_scheduler_kills_it(wait_status: i
     assert DOWN not in last_status_data(world)
     world.order(release())
     world.settle()
-    assert (world.model.phase, world.started) == ("retired", [1])
+    assert (world.model.phase, world.started) == ("retired", [1])  # no second etcd has started
     world.feed(KILL)
     world.settle()
     assert last_status(world)[0] == "TASK_KILLED"
@@ -170,7 +180,7 @@ def test_the_task_fails_permanently_if_etcd_crashes_and_its_data_is_gone() -> No
 
 
 def test_the_original_data_is_kept_if_a_reseeded_member_loses_its_new_data() -> None:
-    """The scheduler can still undo the seed."""
+    """The task keeps running, so the scheduler can still cancel the reseed with a release."""
     world = held_world()
     world.health = health()
     world.order(seed(world))
@@ -181,7 +191,7 @@ def test_the_original_data_is_kept_if_a_reseeded_member_loses_its_new_data() -> 
     assert not world.pending_of(StartEtcd)
     world.order(release())
     world.settle()
-    assert world.sandbox.data_in_place == "own"
+    assert world.sandbox.data_in_place == "own"  # the data from before the reseed
     assert world.reported_states[-1] == ("TASK_RUNNING", True)
 
 
@@ -197,7 +207,10 @@ def test_an_executor_with_a_stopped_etcd_keeps_running_past_the_agent_recovery_t
 
 
 def test_the_executor_resubscribes_and_restarts_etcd_even_if_it_cannot_save_its_state() -> None:
-    """A restarted agent kills an executor that does not subscribe within two seconds."""
+    """A restarted agent kills an executor that does not subscribe within two seconds.
+
+    An order with a new epoch needs a save.  With `failures=99`, every attempt to save fails.
+    """
     world = serving_world()
     order = CheckLog(task_id=TASK, epoch=SPEC.epoch + 1)
     world.feed_unsaved(ev.MessageReceived(data=encode(order)), failures=99)
@@ -211,7 +224,7 @@ def test_the_executor_resubscribes_and_restarts_etcd_even_if_it_cannot_save_its_
     assert world.pending_of(Subscribe)
     assert world.pending_of(StartEtcd)
     assert world.saved[-1].epoch == SPEC.epoch
-    world.pass_time(1.0)
+    world.pass_time(1.0)  # saves succeed again
     assert world.saved[-1].epoch == order.epoch
 
 
@@ -220,6 +233,6 @@ def test_a_task_that_inherits_etcd_data_starts_despite_a_failed_state_file_write
     world.boot()
     world.feed(launch_event(evolve(SPEC, data_from="/old", member_id=MEMBER_ID)))
     order = CheckLog(task_id=TASK, epoch=SPEC.epoch + 1)
-    world.feed_unsaved(ev.MessageReceived(data=encode(order)))
+    world.feed_unsaved(ev.MessageReceived(data=encode(order)))  # the new epoch's save fails once
     world.settle()
     assert world.reported_states[-1] == ("TASK_RUNNING", True)

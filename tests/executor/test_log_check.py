@@ -22,6 +22,10 @@ from tests.support.waiting import until
 
 
 def test_each_request_to_check_the_wal_is_answered_once_the_member_serves() -> None:
+    """The first request arrives before etcd serves, and waits.
+
+    Every simulated search finds "entry 4".
+    """
     world = World()
     world.boot()
     world.feed(launch_event())
@@ -37,7 +41,7 @@ def test_each_request_to_check_the_wal_is_answered_once_the_member_serves() -> N
 def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
     version: str, tmp_path: Path
 ) -> None:
-    """etcd up to 3.5 writes them at each start.  No v3 request is mistaken for a v2 request."""
+    """etcd up to 3.5 writes v2 requests at each start.  No v3 request is mistaken for one."""
     posted = Posted()
     adapter = Reseed(posted, sandbox=tmp_path, binary=str(binary(version)))
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=20") as cluster:
@@ -54,7 +58,7 @@ def test_the_wal_check_stops_reporting_v2_requests_after_the_next_raft_snapshot(
         adapter.submit(SearchLog(data_directory="m0/data"))
         assert posted.next(LogSearched).obstacle == f"entry {entry} of its log is a v2 API request"
         for n in range(20):
-            put(f"\x12\x03PUT\x1a{n}")
+            put(f"\x12\x03PUT\x1a{n}")  # these bytes resemble an encoded v2 request
         until(lambda: list(data.glob("member/snap/*.snap")), "a snapshot")
         until(lambda: last_v2_entry(data) == 0, "the snapshot is in the log")
         adapter.submit(SearchLog(data_directory="m0/data"))
@@ -105,6 +109,7 @@ def test_etcd_v2_data_is_detected_in_the_wal_and_in_a_raft_snapshot(
         take_snapshot()
         assert list(snapshots.glob("*.snap"))
         assert find_blocker() == ""
+        # The health check logs a v2 request, but stores no key.
         urllib.request.urlopen(f"{member.client_url}/health").close()
         until(lambda: find_blocker().endswith("is a v2 API request"), "the health check is found")
         take_snapshot()

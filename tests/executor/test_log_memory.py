@@ -87,6 +87,11 @@ class LoggingCluster:
 
 
 def test_members_keep_a_long_log_while_large_values_are_rare():
+    """Runs of 5 WAL files of large values take about 15% of the 2 GiB of memory.
+
+    A restart needs 25%.  `catch_up_entries` has the log length for each start of etcd, so no member
+    has restarted.
+    """
     cluster = LoggingCluster()
     for _ in range(4):
         cluster.fill_wal_files(2, SMALL_VALUES)
@@ -95,14 +100,22 @@ def test_members_keep_a_long_log_while_large_values_are_rare():
 
 
 def test_large_values_restart_each_member_once_and_the_leader_last():
+    """Of the members a, b and c, a is the leader.  Each restarts with a short raft log.
+
+    Each entry of `stops` has the member, its signal, and the number of members that still served.
+    """
     cluster = LoggingCluster()
     cluster.fill_wal_files(3, SMALL_VALUES)
-    cluster.fill_wal_files(35, LARGE_VALUES, seconds_each=4)
+    cluster.fill_wal_files(35, LARGE_VALUES, seconds_each=4)  # 9 files exceed 25% of the memory
     assert cluster.stops == [(name, signal.SIGTERM, 2) for name in "bca"]
     assert [member.catch_up_entries for member in cluster.members] == [[LONG_LOG, SHORT_LOG]] * 3
 
 
 def test_members_wait_for_a_missing_voter_and_then_still_take_turns():
+    """12 WAL files of large values call for restarts, but c is down for 30 s.  The leader is a.
+
+    Each entry of `stops` has the member, its signal, and the number of members that still served.
+    """
     cluster = LoggingCluster()
     missing = cluster.members[2]
     missing.down_until = missing.now + 30
@@ -113,12 +126,21 @@ def test_members_wait_for_a_missing_voter_and_then_still_take_turns():
 
 
 def test_a_burst_stops_the_followers_before_their_memory_is_full_but_not_the_leader_too():
+    """b restarts in its turn.  c reaches a follower's memory limit before b is back, and is killed.
+
+    The leader, a, has a higher limit.  `stops` has the member, the signal, and how many still
+    served.
+    """
     cluster = LoggingCluster()
     cluster.fill_wal_files(18, LARGE_VALUES)
     assert cluster.stops == [("b", signal.SIGTERM, 2), ("c", signal.SIGKILL, 1)]
 
 
 def test_a_single_member_restarts_only_at_the_limit():
+    """The limit is 55% of the 2 GiB of memory, or 19 WAL files of 64 MB.
+
+    `catch_up_entries` has the length of the raft log for each start of etcd.
+    """
     cluster = LoggingCluster("a")
     cluster.fill_wal_files(18, LARGE_VALUES)
     assert not cluster.stops
@@ -136,10 +158,16 @@ def test_a_single_member_restarts_only_at_the_limit():
     ],
 )
 def test_etcd_is_not_restarted_if_its_log_would_not_get_shorter(options):
+    """25 WAL files of large values would normally restart etcd with a shorter raft log.
+
+    Here the memory is unlimited, or so small that the log is short already, or etcd lacks the
+    option, or the operator has set it.
+    """
     cluster = LoggingCluster("a", **options)
     cluster.fill_wal_files(25, LARGE_VALUES)
     assert not cluster.stops
 
 
 def test_the_log_is_also_long_where_memory_is_not_enforced():
+    """The arguments are the memory limit, where 0 means none, the disk size, and etcd's version."""
     assert "--snapshot-catchup-entries=10000" in raft_log_arguments(0, 4 * GIB, "3.6.0")

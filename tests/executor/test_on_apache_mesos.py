@@ -77,13 +77,14 @@ def test_the_executor_exits_when_its_agent_has_forgotten_it(tmp_path: Path) -> N
     ):
         launch_member(scheduler)
         agent_id = wait_for_update(scheduler, "TASK_RUNNING", healthy=True)["agent_id"]
+        # A hold stops etcd for a reseed, but keeps the task and its data.
         hold = encode(Hold(task_id=TASK, epoch=2, generation=2, in_force=1, at_once=True))
         data, folder = b64encode(hold).decode(), executor_sandbox(apache).resolve()
         scheduler.call("MESSAGE", agent_id=agent_id, executor_id={"value": TASK}, data=data)
         wait_for_update(scheduler, "TASK_RUNNING", healthy=False)
         apache.agents[0].kill()
         (latest,) = apache.agents[0].folder.rglob("meta/slaves/latest")
-        latest.unlink()
+        latest.unlink()  # the agent cannot find its checkpoints without this link
         apache.agents[0].start()
         until(lambda: not in_use(folder), "the executor has exited")
         log = (folder / "executor.log").read_text()
@@ -136,7 +137,10 @@ main()
 
 
 def test_refused_updates_do_not_crash_a_restarted_agent(tmp_path: Path) -> None:
-    """The agent would crash if SUBSCRIBE listed an invalid update."""
+    """The agent would crash if SUBSCRIBE listed an invalid update.
+
+    This executor is patched to send invalid UUIDs, so TASK_STARTING and TASK_RUNNING are refused.
+    """
     program = tmp_path / "executor.py"
     program.write_text(EXECUTOR_WITH_INVALID_UUIDS)
     with (
@@ -162,7 +166,10 @@ def _serves(client_url: str) -> bool:
 
 
 def test_a_second_reseed_stays_within_the_disk_quota(tmp_path: Path) -> None:
-    """Each data directory has 128 MiB of log, so a third would exceed the quota of 360 MiB."""
+    """Each data directory has 128 MiB of log, so a third would exceed the quota of 360 MiB.
+
+    Each reseed sets the old directory aside.  Over its quota, the task would fail before the KILL.
+    """
     agent_flags = {
         "isolation": "posix/cpu,posix/mem,disk/du",
         "enforce_container_disk_quota": "true",

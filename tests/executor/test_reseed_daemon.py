@@ -61,9 +61,14 @@ def serving_check(url: str) -> Callable[[], bool]:
 def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     daemon: ExecutorProcess, tool: Tool
 ) -> None:
+    """The test plays the scheduler of reseed 2: it takes a snapshot, stops etcd, and restores.
+
+    Reseed 3 then says that generation 1 is still current (`in_force`), which undoes reseed 2.
+    """
     pid = daemon.start_member()
     daemon.put("before")
     daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
+    # etcd up to 3.5 writes v2 requests to its log at each start.
     assert "a v2 API request" in daemon.agent.next_message(type="log_report")["obstacle"]
     old_cluster_id = Gateway(daemon.spec.client_url, REQUEST_TIMEOUT).status().cluster_id
     common: dict[str, Any] = {"task_id": TASK, "epoch": 2, "generation": 2}
@@ -78,6 +83,7 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     wait_until_idle(daemon.spec.client_url)
     report = send_order(TakeSnapshot(**common), standing="unheld")
     snapshot = report["snapshot"]
+    # The only write, "before", has revision 2.
     assert (report["type"], report["epoch"], snapshot["revision"]) == ("report", 2, 2)
     report = send_order(Hold(**common, in_force=1), standing="held")
     assert process_exited(pid)
@@ -85,6 +91,7 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     assert (daemon.sandbox / "HELD").read_text() == "held by epoch 2, generation 2\n"
     unhealthy = daemon.agent.next_update(state="TASK_RUNNING", healthy=False)
     assert unhealthy["message"] == "held by epoch 2, generation 2"
+    # The restore tool of this old version cannot raise the revision.
     bump = 0 if daemon.version == "3.4.23" else 1_000_000
     seed = Seed(
         **common,

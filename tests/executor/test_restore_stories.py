@@ -61,11 +61,15 @@ def world_with_fetched_backup() -> World:
 
 
 def test_a_restoring_member_waits_for_a_command_without_starting_etcd() -> None:
+    """Epoch 4 has launched the task to restore generation 2.
+
+    "held" means that etcd stays stopped.
+    """
     world = world_waiting_for_backup()
     world.pass_time(1000.0)
     world.settle()
     assert (world.model.phase, world.started) == ("held", [])
-    assert world.reported_states == [("TASK_STARTING", False)]
+    assert world.reported_states == [("TASK_STARTING", False)]  # (state, healthy)
     assert world.saved[-1].held == Held(epoch=4, generation=2)
 
 
@@ -76,18 +80,18 @@ def test_a_restoring_member_fetches_the_backup_restores_it_and_serves() -> None:
     assert (report.standing, report.generation) == (ExecutorState.HELD, 2)
     assert report.snapshot is not None
     assert (report.snapshot.sha256, report.snapshot.path) == (BACKUP_SHA256, "reseed/2/backup.db")
-    world.order(seed(world))
+    world.order(seed(world))  # restore the backup, and start etcd on it
     world.settle()
     assert (world.model.phase, world.report.standing) == ("running", ExecutorState.SEEDED)
     assert world.reported_states[-1] == ("TASK_RUNNING", True)
     world.etcd_exits(1)
     world.pass_time(1.0)
     world.settle()
-    assert world.started == [1, 2]
+    assert world.started == [1, 2]  # a second etcd process has started
 
 
 def test_a_repeated_fetch_command_downloads_the_backup_once() -> None:
-    """The order is repeated both during and after the download."""
+    """The order is repeated during the download, and then with a new URL but the same hash."""
     world = world_waiting_for_backup()
     world.order(fetch())
     world.order(fetch())
@@ -136,16 +140,19 @@ def test_a_failed_restore_leaves_etcd_stopped() -> None:
     world = world_with_fetched_backup()
     world.order(seed(world))
     restoring = world.pending_of(RestoreSeed)[0]
-    world.sandbox.set_aside(restoring)
+    world.sandbox.set_aside(restoring)  # the restore fails after its first step
     world.fail(restoring, "etcdutl: ended with status 1")
-    assert world.pending_of(PutBack)
+    assert world.pending_of(PutBack)  # the executor undoes that step
     world.settle()
     assert (world.model.phase, world.report.failed) == ("held", "seed")
     assert world.started == []
 
 
 def test_no_command_makes_a_restoring_member_start_empty() -> None:
-    """The commands include a release, which is meant for members that have data."""
+    """The member has no data and no backup yet.  Each order goes to a new executor.
+
+    A release would start etcd on a member that has data.  3 is the generation of a later reseed.
+    """
     for order in (
         release(),
         release(3),
@@ -163,7 +170,10 @@ def test_no_command_makes_a_restoring_member_start_empty() -> None:
 
 
 def test_a_member_refuses_to_restore_a_backup_while_its_etcd_is_running() -> None:
-    """A release then puts the member's own data back."""
+    """Once a hold has stopped etcd, the member accepts the same order, and restores the backup.
+
+    A release then cancels the restore, and puts the member's own data back.
+    """
     world = World()
     world.boot_and_launch()
     world.order(fetch())
@@ -201,6 +211,7 @@ def test_a_kill_during_the_download_ends_the_task() -> None:
 
 
 def test_the_invariant_check_rejects_starting_etcd_before_its_backup_is_restored() -> None:
+    """The test builds a step that ends the hold and starts etcd, although no data was restored."""
     world = world_waiting_for_backup()
     released = evolve(world.model.reseed, released=True)
     before = world.model

@@ -18,6 +18,10 @@ HERE = Path(__file__).parent
     "release", ["87afa97", "31c2569", "8a2d5d6", "a09f743", "4fb5086", "6ce3272"]
 )
 def test_every_enum_value_of_an_earlier_release_exists_or_has_a_documented_replacement(release):
+    """Each enums-RELEASE.json lists the values of that release's OpenAPI enums, by path.
+
+    The manual's section "Upgrade a client" has a table of (path, old value, new value).
+    """
     current = dict(enums(document(tuple(make.CONTROLLER.chart.definition.states))))
     _, _, steps = (
         (HERE.parents[1] / "docs/reference/http-api.md").read_text().partition("Upgrade a client")

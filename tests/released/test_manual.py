@@ -9,7 +9,10 @@ from etcdmesos.cli.ctl.manual import section
 
 @pytest.mark.parametrize("release", ["8a2d5d6", "a09f743", "4fb5086", "6ce3272"])
 def test_links_to_the_manual_of_an_earlier_release_still_resolve(release):
-    """Each line of the file has a page and its anchors."""
+    """Each line of the file has a page and its anchors.
+
+    `section` returns the text at an address.
+    """
     lines = Path(__file__).with_name(f"manual-{release}.txt").read_text().splitlines()
     for page, *anchors in map(str.split, lines):
         assert section(page), page

@@ -19,11 +19,11 @@ def test_the_old_exchange_class_still_returns_responses_and_raises_its_old_error
     with peer(answering(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nbody")) as url:
         answer = run(url)
         assert (answer.status, answer.text, answer.complete) == (200, "body", True)
-        answer = run(url, pieces.append)
+        answer = run(url, pieces.append)  # the body goes to the sink instead
         assert (b"".join(pieces), answer.body, answer.received) == (b"body", b"", 4)
         answer = run(url, most=3)
         assert not answer.complete
-    with peer(answering(b"")) as url, pytest.raises(AnswerLost):
+    with peer(answering(b"")) as url, pytest.raises(AnswerLost):  # closes without a response
         run(url)
-    with pytest.raises(NotSent):
+    with pytest.raises(NotSent):  # the server is gone now
         run(url)

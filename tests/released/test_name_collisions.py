@@ -22,6 +22,11 @@ KNOCKING = bell.controller.variant(
 
 @pytest.mark.parametrize("slots", [False, True])
 def test_a_model_can_define_its_own_field_named_command_queue(slots):
+    """The library keeps ordered commands in a field of that name, and both uses must work together.
+
+    On a press, KNOCKING requests Knock(1) and Knock(2), which must be sent one at a time.
+    """
+
     @frozen(kw_only=True, slots=slots)
     class Jobs(bell.Bell):
         on_record = ("command_queue",)
@@ -37,6 +42,7 @@ def test_a_model_can_define_its_own_field_named_command_queue(slots):
 
 
 def test_a_model_without_its_own_command_queue_field_gets_the_librarys_queue():
+    """On a press, KNOCKING requests Knock(1) and Knock(2), which have the same order key."""
     step = KNOCKING.step(bell.Bell(phase="quiet", command_queue=()), bell.Pressed(), 0.0)
     assert [entry.command for entry in step.model.command_queue] == [Knock(1), Knock(2)]
 
@@ -56,6 +62,11 @@ def press(world):
     ],
 )
 def test_a_subclass_may_define_an_unrelated_attribute_named_recover(member, state):
+    """`faults_stop` calls the hook `recover` only if it is a method that can be called as it is.
+
+    `press` rings the bell, so the state is "rung" if the hook was called, and "quiet" otherwise.
+    """
+
     class World(faulty_world(bell.controller, bell.start)):
         recover = member
 

@@ -31,6 +31,7 @@ def old(module, name):
     ("module", "name"), [(m, n) for m, names in released_names.NAMES.items() for n in names]
 )
 def test_every_old_name_warns_and_resolves_to_the_new_object(module, name):
+    """NAMES maps an old name to "new" or "module:new".  `old` imports a name from a module."""
     home, _, new = released_names.NAMES[module][name].rpartition(":")
     with pytest.warns(DeprecationWarning, match=f"{module}.{name} was renamed to .*{new}"):
         found = old(module, name)
@@ -41,7 +42,7 @@ def test_every_old_name_warns_and_resolves_to_the_new_object(module, name):
     ("place", "name"), [(p, n) for p, names in released_names.UNUSED.items() for n in names]
 )
 def test_every_retired_enum_member_warns_and_keeps_its_value(place, name):
-    """Old programs still compare with these members."""
+    """Old programs still compare with these members.  UNUSED has their values by "module:enum"."""
     module, _, kind = place.partition(":")
     values = old(module, kind)
     with pytest.warns(DeprecationWarning, match=f"{place}.{name} is no longer used"):
@@ -52,6 +53,7 @@ def test_every_retired_enum_member_warns_and_keeps_its_value(place, name):
 
 @pytest.mark.parametrize("chart", CHART_FUNCTIONS)
 def test_conditions_and_actions_can_still_be_overridden_by_their_old_names(chart):
+    """CHART_FUNCTIONS maps each controller ("module:class") to its old and new function names."""
     controller = old(*chart.split(":"))()
     current = {*controller.chart.conditions, *controller.chart.actions}
     for name, new in CHART_FUNCTIONS[chart].items():
@@ -63,6 +65,7 @@ def test_conditions_and_actions_can_still_be_overridden_by_their_old_names(chart
 
 
 def test_an_action_that_is_overridden_by_its_old_name_is_really_replaced():
+    """The original action sends the first step's commands.  Its replacement does nothing."""
     with pytest.warns(DeprecationWarning, match="keep_links was renamed to plan_connections"):
         idle = Controller().variant(keep_links=lambda context: context)
     model = idle.start(make.settings())
@@ -159,7 +162,10 @@ react(None, None)
 def test_tracebacks_have_no_frames_from_the_code_that_supports_deprecated_names(
     script, missing, tmp_path
 ):
-    """The cases cover a failing import, chart and step."""
+    """IMPORT fails in a dependency, which a broken file shadows.
+
+    CALLS fails in a chart and a step.
+    """
     (tmp_path / f"{missing}.py").write_text("raise ValueError('planted')")
     environment = {**os.environ, "PYTHONPATH": f"{tmp_path}:{ROOT}"}
     command = [sys.executable, "-c", script]

@@ -26,7 +26,7 @@ def test_the_example_controller_from_an_earlier_releases_manual_still_runs(tmp_p
             Path("failover.yaml").write_text(text)
         else:
             exec(text, scope)  # noqa: S102 - what the page told people to write
-    assert "step" in scope
+    assert "step" in scope  # a variable of the page, which proves that its code ran
 
 
 def test_the_examples_of_an_earlier_release_pass_their_own_tests(tmp_path, monkeypatch):
@@ -44,7 +44,8 @@ def test_the_examples_of_an_earlier_release_pass_their_own_tests(tmp_path, monke
 
 def test_the_testing_helpers_of_an_earlier_release_can_still_finish_a_pending_command():
     world = faulty_world(bell.controller, bell.start)()
-    world.hear(bell.Pressed())
+    world.hear(bell.Pressed())  # the bell sends Ring, and is "rung" once that is done
+    # `forget` removes the pending command, and returns the state that requested it.
     world.end_in(CommandDone(command=bell.Ring()), world.forget(bell.Ring()))
     assert world.state == "rung"
 
@@ -79,6 +80,7 @@ RECORD = Saved(
 
 
 def test_a_record_file_of_an_earlier_release_is_read_and_written_unchanged(tmp_path):
+    """Release 31c2569 wrote this file.  RECORD is its content as Python objects."""
     written = PAGE.with_name("record-31c2569.json").read_text()
     (path := tmp_path / "record.json").write_text(written)
     store = RecordFile(path, Servers, [Assign])

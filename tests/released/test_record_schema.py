@@ -15,6 +15,10 @@ LOAD = "import sys; from etcdmesos.cluster.record import decode; decode(sys.stdi
 
 
 def test_an_earlier_release_rejects_a_schema_5_record_as_too_new():
+    """This sample uses fields that need schema 5, so the current code encodes it in that schema.
+
+    LOAD decodes it with the sources of the first release.
+    """
     record = decode((Path(__file__).parents[1] / "data/records/schema-4.json").read_bytes())
     sources = released_executables().parent
     result = subprocess.run(

@@ -39,6 +39,10 @@ def repository() -> BackupRepository:
 def test_backups_of_an_earlier_release_restore_the_right_keys_at_each_point_in_time(
     repository, moment, answer, tmp_path
 ):
+    """`moment` is a revision, a time, or None for the latest state.
+
+    `answer` is what the real etcd returned at that moment, while the old release wrote the backups.
+    """
     request = Request(source=Source(at=moment), owner="successor")
     plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
     rebuild(repository, plan, tmp_path / "restored.db", seconds=60)
@@ -51,6 +55,11 @@ def test_backups_of_an_earlier_release_restore_the_right_keys_at_each_point_in_t
 
 
 def test_backups_of_an_earlier_release_show_one_restorable_range_per_cluster_generation(repository):
+    """The stored repository covers three clusters, of which the first two were replaced.
+
+    The keys are each range's first and last revision.  A new cluster adds a billion to the
+    revision.
+    """
     view = RepositoryView(repository.catalogue(), repository.log)
     shown = {
         (window.first, window.last): timeline.ending

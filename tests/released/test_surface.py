@@ -18,7 +18,11 @@ RELEASED = {
 
 @pytest.mark.parametrize(("module", "released"), RELEASED.values(), ids=RELEASED)
 def test_every_released_module_name_and_parameter_still_exists(module, released):
-    """Names and parameters are checked only in documented modules."""
+    """Names and parameters are checked only in documented modules.
+
+    For each name, "takes" lists its released parameters, and "has" its members with theirs.  `lost`
+    returns the parameters that would break an old call.
+    """
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
         importlib.import_module("etcdmesos.chart")  # as programs that give old arguments do
@@ -57,6 +61,10 @@ def lost(before, now):
 
 
 def test_api_compatibility_check_detects_a_removed_parameter_or_a_new_required_one():
+    """`lost` compares the old parameters with the new ones.
+
+    A trailing "=" marks an optional one.
+    """
     assert "Controller" in surface_of(importlib.import_module("etcdmesos.cluster.controller"))
     assert lost(["a", "b="], ["a"]) == {"b"}
     assert lost(["a"], ["a", "b"]) == {"b"}

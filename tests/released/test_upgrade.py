@@ -51,6 +51,11 @@ def assert_versions_agree(cluster, programs):
 @pytest.mark.real
 @pytest.mark.timeout(1800)
 def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(programs, tmp_path):
+    """`programs` starts as an installation of the last release.
+
+    While a client writes, the upgrade restarts no etcd, and a rollout then replaces every etcd
+    process.  Finally all members are destroyed, and a restore must lose no write.
+    """
     tls, key = Certificates.create(tmp_path / "tls"), Key.new()
     backups = (
         f"-backup-url=file://{tmp_path}/backups",

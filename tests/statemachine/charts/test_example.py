@@ -54,7 +54,7 @@ def run_example(tmp_path, monkeypatch):
 
 
 def test_the_failover_example_in_the_docs_runs_and_its_assertions_hold(run_example):
-    """This runs all code on the page, including its assertions."""
+    """This runs all code on the page, and checks that its invariant rejects an early Promote."""
     example = run_example()
     before = example["start"](None, 0.0)
     step = Step(model=before, commands=(example["Promote"](server="db-2"),))
@@ -68,13 +68,15 @@ def test_the_example_passes_its_exhaustive_test(run_example):
 
 
 def test_an_action_on_the_wrong_event_is_refused_with_the_documented_error(run_example):
+    """`take_over` declares the outcome of Promote, and is attached to that of Fence here."""
     with pytest.raises(BadChart) as refused:
         run_example(("dest: promoting, why", "dest: promoting, before: take_over, why"))
     assert f"    {refused.value}\n" in PAGE.read_text()
 
 
 def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run_example):
-    example = run_example(only=1)
+    """The variant promotes the standby without fencing, which the invariant forbids."""
+    example = run_example(only=1)  # only the page's first block of Python
     without_fencing = example["controller"].variant(fence=example["promote"])
     arguments = (example["start"](None, 0.0), example["FailoverAsked"](), 0.0)
     with pytest.raises(example["InvariantBroken"]):
@@ -96,7 +98,10 @@ test "$(basename "$0")" != pg_isready && test ! -e "fails-$(basename "$0")"
 
 
 def test_failover_example_does_not_fence_the_primary_again_after_sigkill_and_restart(tmp_path):
-    """Run the production code.  The primary is silent, and the process dies after fencing it."""
+    """Run the production code.  The primary is silent, and the process dies after fencing it.
+
+    The fake programs log their calls to `calls`.  ipmitool fences, and ssh promotes.
+    """
     chart, code, *_, production, _ = page_blocks(
         ("TIMEOUT, COOLDOWN = 10.0", "TIMEOUT, COOLDOWN = 0.5")
     )
@@ -105,7 +110,7 @@ def test_failover_example_does_not_fence_the_primary_again_after_sigkill_and_res
     for name in ("pg_isready", "ipmitool", "ssh"):
         (tmp_path / name).write_text(FAKE_PROGRAM)
         (tmp_path / name).chmod(0o755)
-    (tmp_path / "fails-ssh").touch()
+    (tmp_path / "fails-ssh").touch()  # the promotion fails while this file exists
     calls = tmp_path / "done"
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": ROOT}
 
@@ -170,7 +175,10 @@ PLANTED_BUGS = {
 
 
 def test_random_testing_detects_a_command_that_never_completes(run_example):
-    """The command would stay in progress forever, and never be requested again."""
+    """The example gets an event Seen that answers Check, but does not declare `ends = Check`.
+
+    The command would stay in progress forever, and never be requested again.
+    """
     replacements = [
         ("  fence_done:", "  seen: x\n  fence_done:"),
         ("{trigger: check_done", "{trigger: [seen, check_done]"),
@@ -190,6 +198,7 @@ def test_random_testing_detects_a_command_that_never_completes(run_example):
 def test_random_testing_finds_each_deliberate_bug_in_the_documented_example(
     run_example, bug, message
 ):
+    """Each `bug` is a list of text replacements in the failover example of the library's manual."""
     example = run_example(*bug, only=1)
     world = faulty_world(
         example["controller"],

@@ -58,6 +58,7 @@ def door_chart(
 
 
 def test_several_events_may_share_a_transition() -> None:
+    """The door chart is edited so that both "pushed" and "rung" shut an open door."""
     rung = "  - {trigger: rung, source: '*', why: the house is empty}\n"
     shared = DOOR_CHART.replace(
         "trigger: pushed, source: open", "trigger: [pushed, rung], source: open"
@@ -68,7 +69,11 @@ def test_several_events_may_share_a_transition() -> None:
 
 
 def test_the_first_transition_whose_conditions_hold_is_taken() -> None:
-    """Transitions are tried in the order written, and actions run in the order written."""
+    """Transitions are tried in the order written, and actions run in the order written.
+
+    The first transition opens the door unless the context has "locked", and the second leaves it
+    shut.  Each action appends its name to the context.
+    """
     transitions = door_definition().transitions
     assert door_chart().fire("shut", "pushed", ()) == Fired(
         state="open", context=("note", "greet"), transition=transitions[0]
@@ -79,7 +84,7 @@ def test_the_first_transition_whose_conditions_hold_is_taken() -> None:
 
 
 def test_an_ignored_event_changes_nothing() -> None:
-    """Neither state nor context changes, and no transition is named."""
+    """The door chart ignores "rung" in every state, so the result names no transition."""
     for state in ("shut", "open"):
         assert door_chart().fire(state, "rung", ("x",)) == Fired(
             state=state, context=("x",), transition=None
@@ -87,6 +92,7 @@ def test_an_ignored_event_changes_nothing() -> None:
 
 
 def test_a_transition_may_lead_to_its_own_state() -> None:
+    """The door's transition for "painted" has "open" as both its source and its destination."""
     assert door_chart().fire("open", "painted", ()).state == "open"
 
 
@@ -99,12 +105,14 @@ def test_firing_an_event_declared_impossible_raises_with_the_reason_from_the_cha
 
 @pytest.mark.parametrize(("state", "event"), [("shut", "kicked"), ("ajar", "pushed")])
 def test_firing_with_an_unknown_state_or_event_raises_an_error(state: str, event: str) -> None:
+    """The door chart has no event "kicked", and no state "ajar"."""
     with pytest.raises(IllegalEvent):
         door_chart().fire(state, event, ())
 
 
 @pytest.mark.parametrize("error", [ZeroDivisionError("x"), KeyError("x"), ValueError("x")])
 def test_an_actions_error_propagates_and_the_chart_stays_usable(error: Exception) -> None:
+    """Pushing the shut door runs `note`, and then an action that appends "greet"."""
     failing = [True]
 
     def note(context: Context) -> Context:
@@ -121,6 +129,7 @@ def test_an_actions_error_propagates_and_the_chart_stays_usable(error: Exception
 
 
 def test_an_error_in_the_last_action_leaves_no_partial_state_change() -> None:
+    """Pushing the shut door runs "note" and then `greet`.  The next event must work as usual."""
 
     def greet(context: Context) -> Context:
         raise RuntimeError("the greeting failed")
@@ -136,7 +145,10 @@ def test_an_error_in_the_last_action_leaves_no_partial_state_change() -> None:
 
 
 def test_threads_may_share_a_chart() -> None:
-    """A program that keeps several doors has one chart, and a thread for each of them."""
+    """The barrier keeps both threads inside a transition at once, and their results must not mix.
+
+    A push opens a shut door with the actions "note" and "greet", and shuts an open one with "note".
+    """
     barrier = threading.Barrier(2, timeout=60)
 
     def note(context: Context) -> Context:
@@ -155,7 +167,10 @@ def test_threads_may_share_a_chart() -> None:
 def test_events_with_formerly_reserved_names_do_not_fire_automatically(
     name: str,
 ) -> None:
-    """Charts of the first release use these names for the steps that follow every event."""
+    """Charts of the first release use these names for the steps that follow every event.
+
+    Here `name` is the ordinary event that opens the door, so a timer must leave the door shut.
+    """
     actions = dict.fromkeys(("note", "greet"), lambda context: context)
     door = parse(DOOR_CHART.replace("pushed", name), "door.yaml")
     controller: Controller[Any, Stateful, None] = Controller(door, {"free": bool}, actions)
@@ -164,6 +179,7 @@ def test_events_with_formerly_reserved_names_do_not_fire_automatically(
 
 
 def test_a_condition_may_return_any_truthy_or_falsy_value() -> None:
+    """A push opens the door if the condition "free" holds.  Here that returns a list."""
     truthy: Any = lambda context: list(context)  # noqa: E731
     door: Chart[Context] = Chart(
         door_definition(),
@@ -175,7 +191,7 @@ def test_a_condition_may_return_any_truthy_or_falsy_value() -> None:
 
 
 def test_a_chart_keeps_no_state_between_events() -> None:
-    """The state is an argument: one chart serves any number of models in turn."""
+    """The state is an argument, so one chart serves many doors.  A push opens or shuts a door."""
     door = door_chart()
     assert [door.fire(s, "pushed", ()).state for s in ("shut", "open", "shut", "shut")] == [
         "open",

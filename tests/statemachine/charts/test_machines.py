@@ -34,7 +34,10 @@ STAGED_MACHINES = [
 def test_a_charts_states_and_events_match_those_defined_in_python(
     machine: Machine[Context], stages: type[Enum], decisions: ModuleType
 ) -> None:
-    """The chart also has no other states or events."""
+    """The states are NONE and the stored stages.
+
+    The events are the module's leaf Decision classes.
+    """
     definition = read(machine.name)
     assert set(definition.states) == {NONE, *(stage.value for stage in stages)}
     kinds = [kind for kind in vars(decisions).values() if isinstance(kind, type)]
@@ -46,7 +49,7 @@ def test_a_charts_states_and_events_match_those_defined_in_python(
 
 
 def test_member_lifecycle_chart_has_exactly_the_states_and_events_defined_in_python() -> None:
-    """The chart also has no other states or events."""
+    """Automatic triggers are fired by the controller itself, so they have no MemberEvent."""
     definition = read(MEMBER.name)
     assert set(definition.states) == {step.value for step in Step}
     assert set(definition.events) - definition.automatic == set(get_args(MemberEvent))
@@ -57,6 +60,7 @@ def test_each_charts_conditions_and_actions_resolve_to_functions_with_docstrings
     machine: Machine[Any],
 ) -> None:
     """The name of every condition and action resolves to a function with a docstring."""
+    # Firing any event makes the machine load its chart and resolve the names.
     with pytest.raises(IllegalEvent, match=r"does not handle nonsense|has no state none"):
         machine.fire(NONE, "nonsense", None)
     for function in (*machine.conditions.values(), *machine.actions.values()):
@@ -97,14 +101,17 @@ def test_a_learner_becomes_a_voter_only_when_it_is_seen_voting() -> None:
 
 
 def test_an_abandoned_removal_returns_the_member_to_its_previous_state() -> None:
-    """The member is a voter again if it ever served.  Otherwise it is still joining."""
+    """A member that has served has an ID, and is a voter again.  Otherwise it is still joining."""
     served, never_served = new_learner(Step.VOTER, "00000000000000ab"), new_learner(Step.JOINING)
     for before in (served, never_served):
         assert advance_member(advance_member(before, "removal_begun"), "removal_given_up") == before
 
 
 def test_several_threads_can_fire_one_machine_at_the_same_time() -> None:
-    """A program may run several controllers, each in a thread of its own."""
+    """A program may run several controllers, each in a thread of its own.
+
+    Every action waits at the barrier, so both threads must be inside the same transition at once.
+    """
     barrier = threading.Barrier(2, timeout=10)
     actions = dict.fromkeys(RESEED.actions, _action_waiting_at(barrier))
     conditions = dict.fromkeys(RESEED.conditions, bool)
@@ -119,7 +126,7 @@ def test_several_threads_can_fire_one_machine_at_the_same_time() -> None:
         thread.start()
     for thread in threads:
         thread.join()
-    assert states == ["holding", "holding"]
+    assert states == ["holding", "holding"]  # this transition leads back to its own state
 
 
 def _action_waiting_at(barrier: threading.Barrier):

@@ -137,13 +137,17 @@ def test_loading_an_invalid_chart_fails_with_one_line_naming_the_file_and_the_mi
     ],
 )
 def test_an_error_names_the_file_and_line_of_the_mistake(mistake, original, line):
-    """The file name need not match the chart's name."""
+    """`line` is the line of LAMP_CHART that the error names.
+
+    The file's name need not be the chart's.
+    """
     assert original in LAMP_CHART
     with pytest.raises(BadChart, match=f"^my/lights.yaml:{line}: "):
         Chart(parse(LAMP_CHART.replace(original, mistake), "my/lights.yaml"), CONDITIONS, ACTIONS)
 
 
 def test_the_error_for_an_unreachable_state_says_that_no_transition_leads_to_it():
+    """The edit removes the only transition into "bright", which line 8 of the chart declares."""
     with pytest.raises(
         BadChart, match=r":8: state bright is never reached: no reachable transition .* dest"
     ):
@@ -151,7 +155,11 @@ def test_the_error_for_an_unreachable_state_says_that_no_transition_leads_to_it(
 
 
 def test_the_charts_events_must_match_the_event_classes():
-    """A misspelt event would never occur, and a missing one could not be handled."""
+    """A misspelt event would never occur, and a missing one could not be handled.
+
+    Lines 11 to 14 of the chart list the events pressed, struck and asked, which becomes Ask's
+    outcome.
+    """
 
     class Pressed(Event): ...
 
@@ -178,7 +186,11 @@ def test_the_charts_events_must_match_the_event_classes():
 
 
 def test_the_chart_may_name_a_base_class_of_events_or_commands():
-    """The base class then counts as an event or command itself, alongside its subclasses."""
+    """The base class then counts as an event or command itself, alongside its subclasses.
+
+    The chart's events become pressed, strike_done and s3asked.  A subclass of an event needs its
+    own entry, but that of a command does not.
+    """
 
     class Pressed(Event): ...
 
@@ -221,7 +233,7 @@ def test_a_chart_loads_despite_the_programs_own_yaml_resolvers(monkeypatch):
 
 
 def test_the_elsewhere_wildcard_matches_all_states_that_do_not_handle_the_event():
-    """A new state then needs no change to that entry."""
+    """Only "broken" has no transition for these events, so the two charts are equal."""
     row = "{trigger: [pressed, struck], source: broken"
     assert parse(LAMP_CHART.replace(row, row.replace("broken", "elsewhere")), ORIGIN) == parse(
         LAMP_CHART, ORIGIN
@@ -239,6 +251,10 @@ def test_function_lookup_omits_a_name_that_two_modules_define():
 
 
 def test_a_transition_out_of_a_final_state_is_refused():
+    """The lamp's final state is "broken".
+
+    The second edit stops declaring "pressed" impossible there.
+    """
     row = "  - {trigger: pressed, source: broken, dest: dark, why: repaired}\nautomatic:"
     text = LAMP_CHART.replace("automatic:", row).replace("[pressed, struck]", "[struck]")
     with pytest.raises(BadChart, match="state broken is final but has an outgoing transition"):
@@ -289,10 +305,11 @@ impossible:
 
 
 def test_charts_of_the_first_release_load():
-    """They use older names for the keys, and list the automatic steps as events."""
+    """RELEASED is LAMP_CHART with the older keys, and with the automatic steps listed as events."""
     old, new = parse(RELEASED, ORIGIN), parse(LAMP_CHART, ORIGIN)
     assert old.transitions == new.transitions
     assert (old.states, old.invariants, old.final) == (new.states, new.invariants, new.final)
     assert old.automatic == new.automatic == {AUTOMATIC, RECONCILE}
+    # The context counts the presses, and the lamp breaks after more than 9.
     assert load_chart(RELEASED).fire("dark", AUTOMATIC, 12).state == "broken"
     assert load_chart(RELEASED).fire("dark", AUTOMATIC, 1).state == "dark"

@@ -35,7 +35,7 @@ def test_the_generated_table_has_a_cell_for_every_state_and_event(name: str) -> 
     header = [cell.strip() for cell in lines[start].strip("|").split("|")]
     assert header == ["event", *definition.states]
     events = [event for event in definition.events if event not in definition.automatic]
-    table = lines[start + 2 : start + 2 + len(events)]
+    table = lines[start + 2 : start + 2 + len(events)]  # after the header and its rule
     for event, line in zip(events, table, strict=True):
         first, *cells = [cell.strip() for cell in line.strip("|").split("|")]
         assert first == f"`{event}`"

@@ -34,6 +34,10 @@ def action_declaring(kind):
     ],
 )
 def test_an_action_that_declares_an_event_parameter_receives_the_event(kind):
+    """The action stores its `event` parameter, annotated with `kind`, in the model's `unsaved`.
+
+    The chart runs it both for Pressed and for the success of Ring.
+    """
     typed, model = (
         controller.variant(COUNT_ON_BOTH_EVENTS, count=action_declaring(kind)),
         start(None, 0.0),
@@ -47,12 +51,14 @@ def test_an_action_that_declares_an_event_parameter_receives_the_event(kind):
     "kind", [Pressed, "Pressed", Pressed | CommandDone[Knock], Pressed | CommandFailed[Ring]]
 )
 def test_attaching_an_action_to_an_event_of_the_wrong_type_is_refused(kind):
+    """The new chart also runs `count` for the success of Ring, which no `kind` here includes."""
     typed = controller.variant(count=action_declaring(kind))
     with pytest.raises(BadChart, match=r"bell.yaml:11: count would get ring_done, but declares"):
         typed.variant(COUNT_ON_BOTH_EVENTS)
 
 
 def test_an_action_that_runs_on_every_event_cannot_declare_a_single_event_type():
+    """`ring` is a reconcile action, which runs after every event in its state."""
     with pytest.raises(BadChart, match="ring would get every event, but declares pressed"):
         controller.variant(ring=action_declaring(Pressed))
 

@@ -110,7 +110,10 @@ def roles(servers):
 def test_the_most_up_to_date_replica_is_promoted_when_the_primary_dies(
     start_failover, servers, tmp_path
 ):
-    """The old primary follows the new one once it is back."""
+    """a is the primary, and c has a longer log than b.
+
+    Once a is back, it follows the new primary.
+    """
     failover = start_failover(servers, tmp_path)
     until(lambda: roles(servers) == {"a": "", "b": "follows a", "c": "follows a"})
     servers["a"].alive = False
@@ -121,13 +124,13 @@ def test_the_most_up_to_date_replica_is_promoted_when_the_primary_dies(
 
 
 def test_a_restarted_controller_keeps_the_promoted_primary(servers, tmp_path):
-    """The primary is stored.  The version with threads would assume the first server again."""
+    """a is the first primary.  When it dies, c is promoted, and the controller stores that."""
     failover = ChartFailover(servers, tmp_path)
     servers["a"].alive = False
     until(lambda: servers["b"].role == "follows c")
     failover.close()
-    servers["b"].role = ""
+    servers["b"].role = ""  # so that only the restarted controller can set it again
     failover = ChartFailover(servers, tmp_path)
     until(lambda: servers["b"].role == "follows c")
     failover.close()
-    assert servers["c"].term == 1
+    assert servers["c"].term == 1  # there was only one promotion

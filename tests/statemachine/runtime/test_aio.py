@@ -32,6 +32,7 @@ def runtime_with(ring, store, port=Coroutines, **options):
 
 
 def test_a_command_runs_on_the_callers_event_loop_after_the_state_is_saved(tmp_path):
+    """The controller answers Pressed with Ring, and exits with status 7 once Ring is done."""
     store, observed = RecordFile(tmp_path / "bell", Bell, [Ring]), []
 
     async def ring(_command):
@@ -48,6 +49,10 @@ def test_a_command_runs_on_the_callers_event_loop_after_the_state_is_saved(tmp_p
 @pytest.mark.parametrize("error", [TimeoutError, KeyError, asyncio.CancelledError, False])
 @pytest.mark.parametrize("port", [Coroutines, Functions])
 def test_a_coroutine_that_raises_or_returns_false_is_retried(error, port, monkeypatch):
+    """The first Ring fails with `error`.
+
+    The controller exits with status 7 after a successful one.
+    """
     monkeypatch.setattr(Ring, "first_pause", 0.01)
     errors, events = [error, None], []
 
@@ -58,7 +63,7 @@ def test_a_coroutine_that_raises_or_returns_false_is_retried(error, port, monkey
 
     runtime = runtime_with(ring, NoRecord(), port, on_step=lambda event, *_: events.append(event))
     assert asyncio.run(asyncio.wait_for(runtime.run(Pressed()), 60)) == 7
-    assert isinstance(events[1], CommandUnknown)
+    assert isinstance(events[1], CommandUnknown)  # the event after Pressed
     assert events[1].reason
 
 
@@ -88,6 +93,7 @@ def test_commands_are_cancelled_before_run_returns(ending):
 
 
 def test_a_slow_save_blocks_no_task_and_finishes_before_the_store_closes():
+    """The run is cancelled twice during its first save.  Its command must then never be sent."""
     saving, finish, calls = threading.Event(), threading.Event(), []
 
     class SlowStore(NoRecord):
@@ -141,12 +147,14 @@ def test_coroutines_that_would_never_be_awaited_are_refused_at_once():
 
 
 def test_saving_state_works_while_asyncios_default_thread_pool_is_busy():
+    """The pool's only thread is blocked until the run, which saves its state, has finished."""
+
     async def main():
         loop, finish = asyncio.get_running_loop(), threading.Event()
         loop.set_default_executor(ThreadPoolExecutor(1))
         blocking = loop.run_in_executor(None, finish.wait, 60)
         await runtime_with(do_nothing, NoRecord()).run(Pressed())
         finish.set()
-        assert await blocking
+        assert await blocking  # False if the wait has timed out
 
     asyncio.run(main())

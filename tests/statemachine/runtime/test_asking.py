@@ -106,7 +106,10 @@ def lamp_controller(reconcile, extra="command_done command_failed"):
 
 
 def test_each_command_is_tracked_and_retried_separately():
-    """Two commands of one class are distinguished by their fields."""
+    """Two commands of one class are distinguished by their fields.
+
+    The controller wants lamps 1 and 2 on.  A step's last argument is the time.  A retry waits 1 s.
+    """
     lamps = lamp_controller(switch_both_on, extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.commands == (Switch(lamp=1), Switch(lamp=2))
@@ -120,6 +123,7 @@ def test_each_command_is_tracked_and_retried_separately():
 
 
 def test_retries_back_off_and_a_command_that_is_no_longer_requested_is_dropped():
+    """The pause after a failed Look starts at 5 s, and doubles up to 60 s."""
     lamps, model, now, pauses = lamp_controller(lambda c: c.ask(Look()), extra=""), Room(), 0.0, []
     for _ in range(6):
         step = lamps.step(model, TimerFired(), now)
@@ -128,13 +132,18 @@ def test_retries_back_off_and_a_command_that_is_no_longer_requested_is_dropped()
         pauses.append(step.wake_at - now)
         model, now = step.model, step.wake_at
     assert pauses == [5.0, 10.0, 20.0, 40.0, 60.0, 60.0]
+    # Look is no longer requested.  After twice the longest pause, the next outcome drops it.
     later = lamp_controller(switch_both_on, extra="").step(model, TimerFired(), now + 121.0).model
     later = lamp_controller(switch_both_on, extra="").step(later, Seen(lamp=1), now + 121.0).model
     assert Look() not in [request.command for request in later.commands_asked]
 
 
 def test_a_response_event_completes_only_the_command_whose_fields_match():
-    """The response's fields tell two commands of the same class apart."""
+    """Seen completes a Look, or the Switch with the same `lamp`.
+
+    The controllers keep requesting their commands, so a command is sent again once it has
+    completed.
+    """
     look = lamp_controller(lambda context: context.ask(Look()), extra="")
     step = look.step(Room(), TimerFired(), 0.0)
     assert look.step(step.model, TimerFired(), 1.0).commands == ()
@@ -147,7 +156,11 @@ def test_a_response_event_completes_only_the_command_whose_fields_match():
 
 
 def test_a_response_that_fits_two_commands_leaves_neither_stuck_in_progress():
-    """The observation could belong to either of two commands.  The older one fails later."""
+    """Looked names no place, so it could complete either LookAt.  The one for "here" fails later.
+
+    The controller keeps requesting "there", so that command is sent again whenever it has
+    completed.
+    """
 
     def look(context):
         return context.ask(LookAt(place="here" if context.now < 1.0 else "there"))
@@ -164,7 +177,7 @@ def test_a_response_that_fits_two_commands_leaves_neither_stuck_in_progress():
 
 
 def test_a_periodic_command_repeats_after_its_interval():
-    """After a failure, the shorter of the interval and the backoff applies."""
+    """After a failure, the shorter of the interval (8 s) and the backoff (5, 10, 20 s) applies."""
     lamps = lamp_controller(lambda context: context.ask(Look(), every=8.0), extra="")
     step = lamps.step(Room(), TimerFired(), 0.0)
     assert step.model.under_way(Switch, Look) == Look()
@@ -180,8 +193,10 @@ def test_a_periodic_command_repeats_after_its_interval():
 
 
 def test_an_interrupted_command_is_sent_again_after_a_restart():
+    """The controller wants lamps 1 and 2 on.  Lamp 2's command was in progress at the crash."""
     lamps = lamp_controller(switch_both_on)
     model = Room(commands_asked=interrupted_requests([Switch(lamp=2)]))
+    # There is no delay before the retry, even if the clock is negative.
     assert set(lamps.step(model, TimerFired(), -5.0).commands) == {Switch(lamp=1), Switch(lamp=2)}
 
 
@@ -230,7 +245,7 @@ def test_the_error_for_an_undecorated_model_class_suggests_the_frozen_decorator(
     ):
         lamps.step(Hall(), TimerFired(), 0.0)
     with pytest.raises(TypeError, match=r"Room has no field guests$"):
-        lamps.step(Room(), TimerFired(), 0.0)
+        lamps.step(Room(), TimerFired(), 0.0)  # Room is decorated, so it gets no such advice
 
 
 def test_passing_a_command_or_event_class_instead_of_an_instance_fails():
@@ -283,7 +298,11 @@ def test_a_command_is_retried_if_handling_its_outcome_raises():
     ],
 )
 def test_a_busy_loop_is_logged_once(reconcile, outcome, message, caplog):
-    """Otherwise the process would use a whole CPU without any explanation."""
+    """Otherwise the process would use a whole CPU without any explanation.
+
+    `reconcile` runs after every event, and the port answers each Look with `outcome` at once.  The
+    test exits after 20 steps.
+    """
     core, steps = lamp_controller(reconcile), iter(range(20))
 
     def step(model, event, now):

@@ -42,5 +42,5 @@ def test_jitter_is_bounded_and_deterministic(maximum: float, name: str, number: 
 def test_backoff_jitter_is_evenly_spread_across_similar_framework_ids() -> None:
     """Frameworks of one master have ids that differ in their last digits."""
     waits = sorted(deterministic_jitter(1000.0, f"e4f5a2-{number:04}", 1) for number in range(1000))
-    for part in range(10):
+    for part in range(10):  # each tenth of the range should have about 100 of the waits
         assert 60 <= sum(100 * part <= wait < 100 * (part + 1) for wait in waits) <= 140

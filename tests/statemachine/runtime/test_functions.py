@@ -66,22 +66,25 @@ HANDLERS = {
 @pytest.mark.parametrize(
     ("name", "outcome", "reason"),
     [
-        ("nothing", CommandDone, ""),
-        ("something", TimerFired, ""),
-        ("known", CommandFailed, "no"),
-        ("lost", CommandUnknown, "no answer"),
-        ("refused", CommandFailed, "down"),
+        ("nothing", CommandDone, ""),  # returns None
+        ("something", TimerFired, ""),  # returns an event
+        ("known", CommandFailed, "no"),  # returns a CommandFailed
+        ("lost", CommandUnknown, "no answer"),  # raises TimeoutError
+        ("refused", CommandFailed, "down"),  # raises StoreUnavailable
+        # This handler raises CalledProcessError, and the next one KeyError.
         ("exited", CommandUnknown, "Command 'fence' returned non-zero exit status 2."),
         ("bug", CommandUnknown, "error in the program: KeyError('planted')"),
+        # These two return "db-1" and False.
         ("forgotten", CommandUnknown, f"error in the program: {not_an_event('db-1')!r}"),
         ("declined", CommandUnknown, f"error in the program: {not_an_event(False)!r}"),
-        ("exit status", CommandDone, ""),
-        ("main", CommandUnknown, "error in the program: SystemExit(1)"),
+        ("exit status", CommandDone, ""),  # returns 0
+        ("main", CommandUnknown, "error in the program: SystemExit(1)"),  # raises SystemExit
     ],
 )
 def test_a_command_handlers_return_value_or_exception_is_reported_as_an_event(
     name, outcome, reason, port
 ):
+    """`name` selects a handler in HANDLERS, which returns or raises what the comment says."""
     port.submit(Call(name=name))
     event = port.next_event()
     assert type(event) is outcome
@@ -89,6 +92,7 @@ def test_a_command_handlers_return_value_or_exception_is_reported_as_an_event(
 
 
 def test_a_slow_command_does_not_block_another(port):
+    """The handler of "slow" waits for FINISH_SLOW_COMMAND.  That of "nothing" returns at once."""
     port.submit(Call(name="slow"))
     port.submit(Call(name="nothing"))
     assert port.next_event() == CommandDone(command=Call(name="nothing"))

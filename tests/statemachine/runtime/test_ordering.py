@@ -104,6 +104,10 @@ class Process:
 @pytest.mark.parametrize("how", ["want", "emit", "ask"])
 @given(keys=st.lists(st.sampled_from(["a", "b", None]), max_size=8), data=st.data())
 def test_exactly_the_oldest_command_of_each_key_is_in_progress(how, keys, data):
+    """Commands complete in a random order.  Those with the key None never wait for another.
+
+    `how` says whether the controller requests them on every step ("want") or only once.
+    """
     remaining = [Put(key, value) for value, key in enumerate(keys)]
     process = Process()
     running = process.handle(Requested(**{how: tuple(remaining)}))
@@ -118,6 +122,7 @@ def test_exactly_the_oldest_command_of_each_key_is_in_progress(how, keys, data):
 
 
 def test_a_queued_command_is_dropped_once_the_controller_stops_requesting_it():
+    """A and B have the same order key, so B waits.  `handle` returns the commands that are sent."""
     process = Process()
     assert process.handle(Requested(want=(A,))) == [A]
     assert process.handle(Requested(want=(B,))) == process.handle(Requested(want=(A,))) == []
@@ -125,6 +130,10 @@ def test_a_queued_command_is_dropped_once_the_controller_stops_requesting_it():
 
 
 def test_a_failed_command_stays_first_in_the_queue_while_it_is_still_wanted():
+    """A and B have the same order key.  `handle` returns the commands that are sent.
+
+    A is retried after 1 s.  B is sent only when the controller no longer wants A.
+    """
     process = Process()
     process.handle(Requested(want=(A, B)))
     assert process.handle(CommandFailed(command=A, reason="x")) == []
@@ -134,6 +143,10 @@ def test_a_failed_command_stays_first_in_the_queue_while_it_is_still_wanted():
 
 
 def test_a_command_with_unknown_outcome_blocks_its_queue_even_after_a_successful_retry():
+    """A and B have the same order key.  `handle` returns the commands that are sent.
+
+    The attempt whose outcome was lost at 5 s may take effect for 10 s more, so B waits until 15 s.
+    """
     process = Process()
     process.handle(Requested(want=(A, B)))
     process.handle(CommandUnknown(command=A, reason="x"), 5.0)
@@ -145,17 +158,22 @@ def test_a_command_with_unknown_outcome_blocks_its_queue_even_after_a_successful
 
 @pytest.mark.parametrize("how", ["want", "emit"])
 def test_a_command_in_progress_still_blocks_its_queue_after_the_process_crashes(how):
+    """A was in progress at the crash, and may take effect for 10 s after the last restart, at 2 s.
+
+    B has the same order key as A, so it waits.  OTHER has a different key, and is sent at once.
+    """
     process = Process()
     process.handle(Requested(**{how: (A,)}))
     process.handle(Requested(want=(B, OTHER)))
     for now in (1.0, 2.0):
-        process = Process(process.text)
+        process = Process(process.text)  # restart from the saved record
         assert process.handle(TimerFired(), now) == [OTHER]
     assert process.loop.wake_at == 12.0
     assert process.handle(TimerFired(), 12.0) == [B]
 
 
 def test_the_next_queued_command_is_sent_even_if_handling_the_last_outcome_raised():
+    """A and B have the same order key.  The action for A's outcome raises, so a timer sends B."""
     process = Process(controller=CONTROLLER.variant(note_done=lambda _: 1 / 0))
     process.handle(Requested(emit=(A, B)))
     assert process.handle(CommandDone(command=A)) == []
@@ -173,6 +191,8 @@ def test_commands_are_not_queued_just_because_they_share_a_field_named_key():
 
 
 def test_an_ordered_command_that_cannot_be_serialized_is_refused():
+    """Ordered commands are saved in the record, but a field of type `object` cannot be saved."""
+
     @frozen
     class Upload(Command):
         order_key = "bucket"
@@ -184,11 +204,13 @@ def test_an_ordered_command_that_cannot_be_serialized_is_refused():
         )
     with pytest.raises(TypeError, match=r"Upload\.source cannot be saved"):
         RecordText(Writer, [Upload])
+    # A is an ordered Put, a class that this RecordText was not given.
     with pytest.raises(StoreUnavailable, match="Put has an order_key"):
         RecordText(Writer).write(CONTROLLER.step(Writer(), Requested(emit=(A,)), 0.0).save)
 
 
 def test_a_poll_that_keeps_timing_out_lets_other_commands_run():
+    """A is polled every 2 s, and has the same order key as B.  After A times out, B goes first."""
     polling = CONTROLLER.variant(write=lambda context: context.ask(A, every=2).ask(B))
     process = Process(controller=polling)
     assert process.handle(TimerFired()) == [A]
@@ -197,6 +219,7 @@ def test_a_poll_that_keeps_timing_out_lets_other_commands_run():
 
 
 def test_an_unrelated_response_event_does_not_unblock_the_next_queued_command():
+    """A and B both have the order key "k".  Seen completes only the command with its own key."""
     process = Process()
     process.handle(Requested(ask=(A, B)))
     assert process.handle(Seen("other")) == []

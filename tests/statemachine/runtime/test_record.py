@@ -82,24 +82,33 @@ SAVE_FAILED = SaveFailed(reason="the disk is full", conflict=False)
 
 
 def test_a_failed_state_save_is_repeated_before_the_next_command_is_sent():
-    """The command's step repeats the save, although it does not change the record."""
+    """Counted changes the record.
+
+    Pressed only sends Ring, but must repeat the failed save first.
+    """
     counted = CONTROLLER.step(Bell(), Counted(), 0.0)
     assert counted.save.fields["people"] == 1
     failed = CONTROLLER.step(counted.model, SAVE_FAILED, 1.0)
-    assert (failed.save, failed.wake_at) == (None, 2.0)
+    assert (failed.save, failed.wake_at) == (None, 2.0)  # a retry is due in 1 s
     pressed = CONTROLLER.step(failed.model, Pressed(), 1.5)
     assert (pressed.save, pressed.commands) == (counted.save, (Ring(times=1),))
     assert CONTROLLER.step(pressed.model, Pressed(), 1.6).save is None
 
 
 def test_a_failed_save_is_retried():
-    """The save is retried even if no command waits for it."""
+    """Counted sets `people` to 1.
+
+    Its failed save is retried after 1 s, although no command waits.
+    """
     failed = CONTROLLER.step(CONTROLLER.step(Bell(), Counted(), 0.0).model, SAVE_FAILED, 1.0)
     assert CONTROLLER.step(failed.model, TimerFired(), 2.0).save.fields["people"] == 1
 
 
 def test_a_process_exits_even_if_its_state_cannot_be_saved():
-    """An exit without a save is no worse than a crash."""
+    """An exit without a save is no worse than a crash.
+
+    On Broken, the controller changes its record and exits with status 3.  The retry has no save.
+    """
     exiting = CONTROLLER.step(Bell(), Broken(), 0.0)
     assert (exiting.save is None, exiting.commands) == (False, (Exit(status=3),))
     model = CONTROLLER.step(exiting.model, SAVE_FAILED, 0.0).model
@@ -113,11 +122,12 @@ def open_bell_file(path):
 
 
 def test_a_reopened_file_returns_the_saved_record(tmp_path):
+    """Counted adds one to `people`.  Bell saves `people` and `names`, but not `seen`."""
     first = open_bell_file(tmp_path / "bell")
     assert first.load() is None
     model = Bell(people=2, names=("Ann", "Zoë"), seen=1)
     saved = CONTROLLER.step(model, Counted(), 0.0).save
-    with durable_writes(tmp_path):
+    with durable_writes(tmp_path):  # asserts that the write would survive a power cut
         first.save(saved)
     first.close()
     reopened = open_bell_file(tmp_path / "bell")
@@ -148,7 +158,7 @@ def test_a_damaged_file_is_an_error_instead_of_an_empty_record(text, tmp_path):
 
 def test_a_failed_write_raises_and_stores_nothing(tmp_path):
     store = open_bell_file(tmp_path / "bell")
-    (tmp_path / "bell.new").mkdir()
+    (tmp_path / "bell.new").mkdir()  # blocks the temporary file that a save writes first
     with pytest.raises(StoreUnavailable, match="bell cannot be written: Is a directory"):
         store.save(Bell().record)
     assert store.load() is None
@@ -279,6 +289,8 @@ def test_closing_the_state_file_twice_does_not_close_an_unrelated_file_descripto
 
 
 def test_a_model_class_with_slots_can_be_updated_saved_and_reloaded():
+    """Counted adds one to `people`, and sets `seen` to 1.  Only `people` is in `on_record`."""
+
     @frozen(kw_only=True)
     class Slotted(Durable):
         on_record = ("people",)
@@ -300,7 +312,10 @@ def test_nested_tuples_and_infinity_are_loaded_unchanged(tmp_path):
 
 
 def test_unknown_fields_and_commands_of_another_version_are_skipped(tmp_path):
-    """A program must start after an upgrade or downgrade with commands in progress."""
+    """A program must start after an upgrade or downgrade with commands in progress.
+
+    This version knows neither Knock nor a guest's hat, and its Ring has only the field `times`.
+    """
     guest = {"name": "Ann", "hat": "red"}
     in_progress = [["Knock", {}], ["Ring", {"loud": True}], ["Ring", {"times": 2}]]
     data = {"state": "quiet", "fields": {"value": guest}, "under_way": in_progress}
@@ -312,7 +327,10 @@ def test_unknown_fields_and_commands_of_another_version_are_skipped(tmp_path):
 
 
 def test_a_command_that_cannot_be_serialized_is_omitted_from_the_record(tmp_path):
-    """The command is requested again after a crash, whether or not it was stored."""
+    """Greet's field has the type `object`, so the record cannot hold this frozenset.
+
+    The command is requested again after a crash, whether or not it was stored.
+    """
     store = open_file_for(str, tmp_path / "book", [Greet])
     greet = Greet(guests=frozenset({"Ann"}))
     store.save(Saved(state="quiet", fields={"value": "x"}, under_way=(greet,)))
@@ -330,11 +348,14 @@ def test_a_command_that_cannot_be_serialized_is_omitted_from_the_record(tmp_path
         Guest | Seat,
         Callable[[], int],
         dict[str, set[object]],
-        Greet,
+        Greet,  # has a field of type `object`
     ],
 )
 def test_an_unsupported_field_type_is_refused_at_startup(kind, tmp_path):
-    """Otherwise every save would fail once the field has such a value."""
+    """Otherwise every save would fail once the field has such a value.
+
+    The helpers build a model class Book, whose saved field `value` has the type `kind`.
+    """
     with pytest.raises(
         TypeError, match=r"Book.value cannot be saved: unsupported type .*; use strings"
     ):
@@ -355,7 +376,7 @@ def test_an_unsupported_field_type_is_refused_at_startup(kind, tmp_path):
     ],
 )
 def test_a_value_that_would_not_load_correctly_is_not_saved(names, message, tmp_path):
-    """The next process could not start."""
+    """The field `names` is declared as a tuple of strings.  The next process could not start."""
     store = open_bell_file(tmp_path / "bell")
     with pytest.raises(StoreUnavailable, match=message):
         store.save(Bell(names=names).record)
@@ -391,6 +412,11 @@ def test_nan_can_be_saved():
 
 
 def test_types_of_unsaved_or_custom_serialized_fields_are_not_checked():
+    """The type of `cache` cannot be resolved.
+
+    Cached does not save it, and Pickled has its own format.
+    """
+
     @frozen(kw_only=True)
     class Cached(Bell):
         cache: "NotImported" = None  # noqa: F821 - as under TYPE_CHECKING

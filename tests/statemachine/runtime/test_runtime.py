@@ -150,7 +150,10 @@ START = Message(text="start")
 
 
 def test_the_runtime_saves_state_before_it_sends_any_command() -> None:
-    """A step's record is durable before the first of its commands is released, in their order."""
+    """A step's record is durable before its commands are sent, in their order.
+
+    The store and the port both write to `log`.  LoadRecord only serves to end the run.
+    """
     log: list[str] = []
     core = scripted_core(
         {
@@ -236,11 +239,15 @@ def test_busy_seconds_shows_how_long_the_current_event_has_taken() -> None:
     )
     runtime = Runtime(core, (), SlowStore([]), lambda: now[0])
     assert runtime.run(START) == 0
-    assert (seen, runtime.busy_seconds) == ([90.0], 0.0)
+    assert (seen, runtime.busy_seconds) == ([90.0], 0.0)  # during the save, and afterwards
 
 
 def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
-    """Otherwise a reader could act on a state that the next process does not have."""
+    """Otherwise a reader could act on a state that the next process does not have.
+
+    `visible_models` has what a reader sees during each step and each save.  The model lists the
+    events so far, and the first two steps save it.
+    """
     visible_models: list[Model] = []
 
     class WatchedStore(FakeStore):
@@ -260,6 +267,7 @@ def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
     runtime.post(START)
     runtime.run(START)
     assert visible_models == [(), (), ("Message",), ("Message",), ("Message", "Message")]
+    # In a second run the first save fails, so nothing is visible until the second one succeeds.
     visible_models.clear()
     store.failures = [StoreUnavailable("full")]
     runtime = new_runtime(core, store)
@@ -288,7 +296,7 @@ def test_the_store_is_not_written_if_a_step_requests_no_save() -> None:
         {"Message start": Step(model=(), commands=(LoadRecord(),))}, "RecordLoaded"
     )
     new_runtime(core, FakeStore(log)).run(START)
-    assert log == ["load", "store closed"]
+    assert log == ["load", "store closed"]  # the store's calls, which include no save
 
 
 @pytest.mark.parametrize(
@@ -376,7 +384,7 @@ def test_queued_events_do_not_recreate_saved_state_after_its_deletion() -> None:
 
 
 def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
-    """The executor has such a store."""
+    """FakeStore has no `delete` method, like the executor's store."""
     events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -423,7 +431,7 @@ def test_the_timer_still_fires_after_the_controller_raises() -> None:
         return Step(model=model, commands=(Exit(status=0),))
 
     new_runtime(core, FakeStore([])).run(START)
-    assert times[1] - times[0] >= 0.5
+    assert times[1] - times[0] >= 0.5  # the pause is 1 s
 
 
 def test_the_timer_fires_when_it_is_due() -> None:
@@ -443,11 +451,13 @@ def test_the_timer_fires_when_it_is_due() -> None:
 
 
 def test_a_timer_in_the_past_fires_at_once() -> None:
+    """The first step sets the timer to 5 s ago.  The run ends only when TimerFired arrives."""
     core = scripted_core({"Message start": Step(model=(), wake_at=-5.0)}, end_on="TimerFired")
     assert new_runtime(core, FakeStore([])).run(START) == 0
 
 
 def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
+    """The first step sets a timer for 20 ms, and the second sets none.  The run lasts 50 ms."""
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
         assert not isinstance(event, TimerFired)
@@ -476,6 +486,7 @@ def test_events_from_other_threads_wake_the_loop() -> None:
     thread.start()
     assert runtime.run(START) == 0
     thread.join()
+    # The model lists each event that the controller has received.
     events = [text for text in runtime.model if text != "Message start"]
     assert events == [*(f"Message {text}" for text in texts), "Message last"]
 
@@ -521,13 +532,13 @@ def test_two_adapters_for_the_same_command_class_are_refused() -> None:
         new_runtime(
             scripted_core({}, ""),
             FakeStore([]),
-            RecordingPort([]),
+            RecordingPort([]),  # handles Shout by default
             RecordingPort([], (Whisper, Shout)),
         )
 
 
 def test_a_command_that_no_adapter_handles_fails() -> None:
-    """Otherwise it would stay in progress forever."""
+    """The only port handles Shout.  Without a failure, Whisper would stay in progress forever."""
     events: list[Event] = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
@@ -557,7 +568,7 @@ def test_the_on_step_callback_is_called_for_every_step() -> None:
     runtime.post(START)
     runtime.run(Message(text="end"))
     assert log == [
-        "port a",
+        "port a",  # the port has received Shout
         "watched Message start from () to ('Message start',)",
         "watched Message end from ('Message start',) to ('Message start', 'Message end')",
         "port closed",
@@ -573,13 +584,13 @@ def test_the_second_writer_to_a_store_gets_a_conflict_and_writes_nothing() -> No
     def core(model: Model, event: Event, now: float) -> Step[Model, Record]:
         events.append(event)
         if isinstance(event, RecordLoaded):
-            other.save(make.record(epoch=5))
+            other.save(make.record(epoch=5))  # another process writes after this one's load
             return Step(model=model, save=make.record(epoch=1))
         return Step(model=model, commands=(LoadRecord() if event == START else Exit(status=0),))
 
     runtime: Runtime[Model, Record] = Runtime(core, (), MemoryStore(backend), time.monotonic)
     runtime.run(START)
-    assert isinstance(events[2], SaveFailed)
+    assert isinstance(events[2], SaveFailed)  # after START and RecordLoaded
     assert events[2].conflict
     stored = MemoryStore(backend).load()
     assert stored is not None
@@ -600,4 +611,4 @@ def test_a_timer_that_is_almost_due_fires_although_no_further_event_arrives():
     thread = threading.Thread(target=runtime.run, daemon=True)
     thread.start()
     thread.join(LIMIT)
-    assert runtime.model > timers
+    assert runtime.model > timers  # the model counts the timers that have fired

@@ -108,6 +108,10 @@ def ring_once(store, kind=Runtime):
 
 @pytest.mark.parametrize("record", [None, OLD_RECORD])
 def test_the_controller_never_conflicts_with_its_own_save(record):
+    """The first three saves each succeed, fail, or time out with or without being written.
+
+    `ring_once` returns the stored state at each Ring command, and the conflicts that were reported.
+    """
     for outcomes in product(SAVE_OUTCOMES, repeat=3):
         store = ScriptedStore(record, outcomes)
         assert ring_once(store) == (["ringing"], []), outcomes
@@ -116,6 +120,10 @@ def test_the_controller_never_conflicts_with_its_own_save(record):
 
 @pytest.mark.parametrize("kind", [Runtime, AsyncRuntime])
 def test_stored_state_is_reread_after_an_unconfirmed_save_to_avoid_a_version_conflict(kind):
+    """The second save is written, but times out.
+
+    Its retry is the third write, and must succeed.
+    """
     store = ScriptedStore(None, ["confirmed", "written"])
     ring_once(store, kind)
     assert (store.version, store.conflicts) == (3, 0)
@@ -123,10 +131,14 @@ def test_stored_state_is_reread_after_an_unconfirmed_save_to_avoid_a_version_con
 
 @pytest.mark.parametrize("earlier", [[], ["confirmed"], ["written"]])
 def test_state_saved_by_another_process_is_never_overwritten(earlier, caplog):
+    """After the `earlier` saves, one times out while another process stores FOREIGN_RECORD.
+
+    The Ring command is sent only after a confirmed save.  "written" is stored, but times out.
+    """
     store = ScriptedStore(OLD_RECORD, [*earlier, "overwritten"])
     rings, conflicts = ring_once(store)
     assert (store.record, len(rings)) == (FOREIGN_RECORD, earlier.count("confirmed"))
-    assert len(conflicts) > 5
+    assert len(conflicts) > 5  # every retry is refused
     assert caplog.text.count("another process has changed the record") == 1
 
 
@@ -168,6 +180,11 @@ def is_conflict(uncertain, loaded):
 
 @ROUND_TRIPS
 def test_stored_state_that_differs_only_in_its_pending_commands_is_a_write_conflict(round_trip):
+    """A save of `own` times out, and the store then holds `stored`.
+
+    Each letter is a pending command.  `round_trip` stands for the store's format, which may omit
+    commands that it does not know.
+    """
     for own, stored in product(["", "a", "b", "ab"], repeat=2):
         assert is_conflict(record_playing(own), round_trip(record_playing(stored))) == (
             own != stored
@@ -177,6 +194,7 @@ def test_stored_state_that_differs_only_in_its_pending_commands_is_a_write_confl
 @ROUND_TRIPS
 @pytest.mark.parametrize("tune", [1j, math.nan], ids=["not JSON", "not equal to itself"])
 def test_unusual_values_in_saved_commands_cause_no_false_write_conflict(round_trip, tune):
+    """A save times out, and the store then returns the same record, with `tune` in a command."""
     own = record_playing(["a", tune])
     assert not is_conflict(own, round_trip(own))
 
@@ -190,6 +208,10 @@ POLLING = bell.controller.variant(ring=lambda context: context.ask(bell.Ring(), 
 
 @pytest.mark.parametrize("record", [None, OLD_RECORD])
 def test_retrying_a_command_does_not_save_unchanged_state_again(record):
+    """The controller sends Ring every 5 s.
+
+    The loop saves the new state only before the first Ring.
+    """
     model = evolve(bell.start(record, 0), phase="ringing", presses=42)
     loop = new_loop(POLLING.step, model)
     assert list(loop.take(TimerFired(), 0)) == [Save(model.record), bell.Ring()]
@@ -202,20 +224,22 @@ def loop_that_sends(*commands):
 
 
 def test_no_command_is_sent_while_saves_fail_even_if_the_controller_ignores_the_failure():
+    """The controller sends Ring on every event, and never asks for a save itself."""
     loop = loop_that_sends(bell.Ring())
     for _ in range(2):
         turn = loop.take(TimerFired(), 0)
         assert isinstance(next(turn), Save)
-        with pytest.raises(StopIteration):
+        with pytest.raises(StopIteration):  # the turn ends without yielding Ring
             turn.send(StoreUnavailable("the disk is full"))
 
 
 @pytest.mark.parametrize("commands", [(), (Exit(status=0),), (LoadRecord(), bell.Ring())])
 def test_a_step_that_only_waits_exits_or_loads_does_not_save_the_record(commands):
+    """The record was never saved.  The loop yields exactly the step's commands, without a Save."""
     assert tuple(loop_that_sends(*commands).take(TimerFired(), 0)) == commands
 
 
 def test_sending_a_command_does_not_recreate_deleted_saved_state():
     loop = loop_that_sends(bell.Ring())
-    loop.handle_erase_result(DeleteRecord(), None)
-    assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]
+    loop.handle_erase_result(DeleteRecord(), None)  # the deletion has succeeded
+    assert list(loop.take(TimerFired(), 0)) == [bell.Ring()]  # no Save comes first

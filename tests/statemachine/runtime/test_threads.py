@@ -84,7 +84,10 @@ def raising(error):
 def test_a_failed_write_command_that_may_have_taken_effect_reports_an_unknown_outcome(
     port, error, read, change
 ):
-    """This applies after a lost response, and after a bug in the port."""
+    """A Change may have taken effect after a lost response, or after a bug in the port (KeyError).
+
+    The port declares Read as harmless, so a Read always counts as failed.
+    """
     for kind, outcome in ((Read, read), (Change, change)):
         port.submit(kind(do=raising(error)))
         event = port.next_event()
@@ -93,7 +96,7 @@ def test_a_failed_write_command_that_may_have_taken_effect_reports_an_unknown_ou
 
 
 def test_an_adapter_that_handles_secrets_hides_the_message_of_an_unexpected_error(port, caplog):
-    """The message may contain a secret."""
+    """The message may contain a secret.  `port` comes both with and without `knows_secrets`."""
     with caplog.at_level(logging.ERROR):
         port.submit(Change(do=raising(KeyError("planted"))))
         reason = port.next_event().reason
@@ -103,6 +106,10 @@ def test_an_adapter_that_handles_secrets_hides_the_message_of_an_unexpected_erro
 
 
 def test_closing_an_adapter_fails_queued_and_new_commands_without_running_them(port):
+    """The port runs one command at a time.
+
+    The first blocks it, and the second waits in the queue.
+    """
     started, finish = threading.Event(), threading.Event()
     port.close_seconds = 0.0
     port.submit(Change(do=lambda: (started.set(), finish.wait(TIMEOUT_SECONDS))))
@@ -110,13 +117,13 @@ def test_closing_an_adapter_fails_queued_and_new_commands_without_running_them(p
     port.submit(Change(do=raising(AssertionError)))
     port.close()
     port.submit(Change(do=raising(AssertionError)))
-    assert port.next_event().reason == "the scheduler is closing"
+    assert port.next_event().reason == "the scheduler is closing"  # the third command
     finish.set()
-    assert isinstance(port.next_event(), CommandDone)
+    assert isinstance(port.next_event(), CommandDone)  # the first command
     assert port.next_event().reason == "the scheduler is closing"
 
 
 def test_a_command_that_is_queued_for_too_long_is_not_started(port):
-    port.max_queue_seconds = -1.0
+    port.max_queue_seconds = -1.0  # every command has then waited too long
     port.submit(Change(do=raising(AssertionError)))
     assert "in the queue" in port.next_event().reason

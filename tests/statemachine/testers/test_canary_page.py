@@ -39,6 +39,10 @@ def run_canary_test(folder, name, *replacements):
 @pytest.mark.parametrize("name", ["test_every_order", "TestRandomOrders", "test_simulation"])
 @pytest.mark.slow
 def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, tmp_path):
+    """UNORDERED removes the commands' `order_key`.
+
+    A late weight of 10 can then undo a rollback.
+    """
     ordered = run_canary_test(tmp_path / "ordered", name)
     assert ordered.returncode == 0, ordered.stdout
     unordered = run_canary_test(tmp_path / "unordered", name, UNORDERED)
@@ -47,7 +51,7 @@ def test_the_canary_examples_tests_pass_only_if_its_commands_are_ordered(name, t
 
 
 def test_canary_docs_show_the_counterexample_that_exploration_really_finds(canary):
-    tests = canary(UNORDERED)
+    tests = canary(UNORDERED)  # examples/canary, without the `order_key` of its commands
     result = tests.explore(tests.controller, tests.start, environment=tests.Balancers)
     assert (
         indent(str(result.counterexample), "    ") in (pages.DOCS / "library/canary.md").read_text()
@@ -87,20 +91,25 @@ def last_weights(folder):
 
 
 def test_canary_example_shifts_all_traffic_to_a_good_version(deploy, tmp_path):
+    """`deploy` runs the example with an error rate of 0.  Both load balancers must end at 100%."""
     assert deploy().wait(120) == 0
     assert last_weights(tmp_path) == ["100", "100"]
 
 
 def test_canary_rollback_waits_for_traffic_shifts_that_a_killed_process_started(deploy, tmp_path):
+    """The fake set-weight creates started-HOST-WEIGHT, and blocks while hold-WEIGHT exists.
+
+    Both shifts to 10% outlive their process.  The rollback to 0% must still be the last change.
+    """
     (tmp_path / "hold-10").touch()
     first = deploy()
     until(lambda: len(list(tmp_path.glob("started-*-10"))) == 2)
-    first.send_signal(signal.SIGUSR1)
+    first.send_signal(signal.SIGUSR1)  # abort the rollout
     until(lambda: "rolling_back" in (tmp_path / "canary.json").read_text())
     first.kill()
     first.wait()
     assert not list(tmp_path.glob("started-*-0"))
     second = deploy()
     (tmp_path / "hold-10").unlink()
-    assert second.wait(120) == 1
+    assert second.wait(120) == 1  # the exit status after a rollback
     assert last_weights(tmp_path) == ["0", "0"]

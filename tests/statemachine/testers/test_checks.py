@@ -52,6 +52,10 @@ CANARY_BUGS = {
 def test_every_test_tool_finds_each_deliberate_bug_in_the_canary_example(
     replacements, message, canary, find_error
 ):
+    """`replacements` plant a bug in the source of examples/canary.
+
+    `find_error` runs one of the three test tools, and returns the error that it reports.
+    """
     tests = canary(*replacements)
     assert message in find_error(tests.controller, tests.start, tests.Balancers)
 
@@ -104,16 +108,24 @@ def failover(tmp_path, monkeypatch):
 def test_a_state_change_caused_by_a_stale_commands_outcome_is_reported(
     trigger, failover, find_error
 ):
+    """The docs' failover example gets a wrong transition: the outcome of a Check ends "fencing".
+
+    That Check was sent earlier, while "serving".  `find_error` returns the error of each test tool.
+    """
     example = failover(trigger, "source: fencing, dest: promoting")
     # Use as few runs as the next test does, to prove that they produce a late result.
     error = find_error(
         *example, runs=RUNS_WITHOUT_A_BUG if trigger == "check_done" else None, seconds=0
     )
     assert "requested while serving, ends fencing" in error
-    assert f"({trigger}, failover.yaml:1" in error
+    assert f"({trigger}, failover.yaml:1" in error  # the start of the transition's line number
 
 
 def test_a_transition_can_opt_in_to_late_command_results(failover, find_error):
+    """The outcome of a Check that was sent while "serving" ends "fencing" in the failover example.
+
+    Each test tool would report that as a bug, but `late: true` allows it.  "" means no error.
+    """
     entry = "source: fencing, dest: promoting, late: true"
     assert (
         find_error(*failover("check_done", entry), runs=RUNS_WITHOUT_A_BUG, seconds=0, faults=0)
@@ -124,6 +136,10 @@ def test_a_transition_can_opt_in_to_late_command_results(failover, find_error):
 def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ended(
     canary, default_settings
 ):
+    """The canary example is changed to never set its timer, so it gets stuck while "watching".
+
+    Three rules that complete commands are disabled, so that the work is left until faults stop.
+    """
     tests = canary(("context.wake_by(context.model.watch_until)", "context"))
 
     class Undisturbed(faulty_world(tests.controller, tests.start, settled=lambda _: False)):
@@ -148,11 +164,21 @@ def test_hypothesis_failure_report_includes_the_steps_after_fault_injection_ende
 def test_a_wrongly_written_test_environment_fails_with_a_hint_on_how_to_fix_it(
     replacements, message, canary
 ):
+    """Each replacement plants a mistake in Balancers, the environment of examples/canary's tests.
+
+    They are a list shared by all runs, a generator as the check, an instance instead of the class,
+    and a check that returns its result.
+    """
     with pytest.raises((TypeError, AssertionError), match=message):
         canary(replacements).test_every_order()
 
 
 def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done(find_error):
+    """The bell's action `rest` runs after it has rung, and `ring` while it still has to.
+
+    An exit in the first is fine, so `find_error` returns "".  An exit in the second is an error.
+    """
+
     class WaitingVisitor(Visitor):
         def settled(self, model):
             return model.phase != "ringing"
@@ -175,6 +201,11 @@ def test_every_test_tool_reports_a_controller_that_exits_before_its_work_is_done
 
 
 def test_custom_checks_also_run_in_transient_states(find_error):
+    """Ring completes instantly here, so the bell leaves "ringing" at once.
+
+    The check must see it.
+    """
+
     class Strict(Visitor):
         instant = (bell.Ring,)
 
@@ -185,7 +216,10 @@ def test_custom_checks_also_run_in_transient_states(find_error):
 
 
 def test_tools_attribute_a_queued_command_to_the_state_that_requested_it(find_error):
-    """Knock waits for Ring's key, so it is sent only in the next state."""
+    """Knock is requested while "ringing", but waits for Ring's key, so it is sent only in "rung".
+
+    The chart is changed so that Knock's outcome ends "rung".  Each tool must report that as a bug.
+    """
 
     class Knock(Command):
         order_key = "door"

@@ -16,6 +16,7 @@ def explore_bell(variant=controller, **options):
 
 
 def test_a_complete_exploration_reports_its_state_count_and_fault_limit():
+    """The bell goes from quiet to ringing to rung.  It is pressed only once, and nothing fails."""
     result = explore_bell(faults=0)
     assert result
     assert str(result).splitlines() == [
@@ -26,12 +27,14 @@ def test_a_complete_exploration_reports_its_state_count_and_fault_limit():
 
 
 def test_exploration_lists_the_states_that_it_never_reached():
+    """No events are given, so the bell is never pressed, and stays in its first state."""
     result = explore(controller, start)
     assert result.unreached == ("ringing", "rung")
     assert "Never reached: ringing, rung." in str(result)
 
 
 def test_exploration_fails_if_it_stops_at_its_state_limit():
+    """A repeating timer creates new states forever, unless `seconds` limits the time."""
     polling = controller.variant(rest=lambda context: context.wake_by(context.now + 1))
     result = explore_bell(polling, max_states=100)
     assert (bool(result), result.complete, result.counterexample) == (False, False, None)
@@ -41,6 +44,10 @@ def test_exploration_fails_if_it_stops_at_its_state_limit():
 
 
 def test_exploration_tries_a_crash_between_saving_state_and_sending_a_command():
+    """This bell requests Ring only on the press, instead of on every step while "ringing".
+
+    It therefore never requests Ring again after a crash.
+    """
     forgetful = controller.variant(count=lambda context: ring(count(context)), ring=rest)
     assert explore_bell(forgetful, faults=0)
     counterexample = explore_bell(forgetful, seconds=0).counterexample
@@ -50,12 +57,17 @@ def test_exploration_tries_a_crash_between_saving_state_and_sending_a_command():
 
 
 def test_exploration_with_a_time_limit_still_reports_a_controller_that_polls_forever():
+    """While "ringing", this bell only sets a timer, and never sends Ring to end that state."""
     stuck = controller.variant(ring=lambda context: context.wake_by(context.now + 1))
     assert "does not settle: still ringing" in str(explore_bell(stuck, seconds=2))
 
 
 @pytest.mark.parametrize("faults", [0, 1, 2])
 def test_exploration_repeats_a_command_at_most_once_per_allowed_fault(faults):
+    """The bell needs one Ring, and each fault may repeat it.
+
+    `counts` collects the totals of all paths.
+    """
     counts = set()
 
     class Door(Environment):
@@ -70,6 +82,8 @@ def test_exploration_repeats_a_command_at_most_once_per_allowed_fault(faults):
 
 
 def test_exploration_tries_a_delayed_command_that_takes_effect_after_its_retry():
+    """Door fails if a Ring takes effect after the controller has finished, in the state "rung"."""
+
     class Door(Environment):
         finished = False
 
@@ -84,6 +98,7 @@ def test_exploration_tries_a_delayed_command_that_takes_effect_after_its_retry()
 
 
 def test_exploration_tries_all_event_orders_even_if_only_a_nested_object_differs():
+    """The events a and b each happen twice, so there are six orders."""
     orders = set()
 
     class Letters(Environment):

@@ -57,11 +57,16 @@ class File(Environment):
 
 
 def test_exploration_tries_a_crash_right_after_a_local_command_takes_effect():
+    """APPENDER appends one line, and File fails on a second.
+
+    A crash makes it repeat the command.
+    """
     assert explore(APPENDER, start, environment=File, crashes=False)
     assert "appended twice" in str(explore(APPENDER, start, environment=File))
 
 
 def test_exploration_reports_a_state_beyond_its_time_limit_as_unreached():
+    """APPENDER waits for a second before it does its work and enters the state "done"."""
     assert explore(APPENDER, start, environment=File, seconds=0).unreached == ("done",)
 
 
@@ -72,6 +77,8 @@ class Fields:
 
 @pytest.mark.parametrize("base", [Fields, list, tuple, dict, set])
 def test_states_that_differ_only_in_a_subclass_attribute_are_treated_as_different(base):
+    """`explore` identifies states with a Numbering, which gives equal values the same number."""
+
     class Extended(base): ...
 
     original, same, other = Extended(), Extended(), Extended()

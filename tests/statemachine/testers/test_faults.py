@@ -24,6 +24,11 @@ class House(Trial):
 
 
 def test_tools_inject_a_save_that_is_written_but_reported_as_failed(find_error):
+    """Disk raises when one step's save is both stored and reported as failed.
+
+    `find_error` returns each test tool's error, so that message proves that the fault was injected.
+    """
+
     class Disk(Visitor):
         written = False
 
@@ -42,6 +47,11 @@ def test_tools_inject_a_save_that_is_written_but_reported_as_failed(find_error):
 
 
 def test_tools_inject_a_five_minute_delay_before_a_controller_restarts(find_error):
+    """The saved field `presses` holds the time of the press here.  A restart 300 s later raises.
+
+    `find_error` returns each test tool's error, so that message proves that the delay was injected.
+    """
+
     def start(record, now):
         if record and record.state == "ringing":
             assert round(now - record.fields["presses"]) not in (300, 301), "five minutes later"
@@ -52,6 +62,8 @@ def test_tools_inject_a_five_minute_delay_before_a_controller_restarts(find_erro
 
 
 def test_each_test_tool_reports_untested_transitions_and_command_outcomes(default_settings, caplog):
+    """The visitor presses only once, and the outcome of a `local` command is never unknown."""
+
     class LocalBell(Visitor):
         local = (bell.Ring,)
 
@@ -75,11 +87,14 @@ def test_each_test_tool_reports_untested_transitions_and_command_outcomes(defaul
 
 
 def test_exploration_with_full_coverage_logs_no_warning(caplog):
+    """A second press takes the only transition that a single press leaves untested."""
     assert explore(bell.controller, bell.start, [bell.Pressed()] * 2)
     assert caplog.messages == []
 
 
 def test_simulate_reports_unused_oracles_and_skipped_faults(caplog):
+    """Nothing produces a Flooded fact, so `stays_dry` never runs.  Flood is never available."""
+
     class Flooded(Fact): ...
 
     class Flood(Fault):
@@ -112,6 +127,11 @@ def start_without_restart(record, now):
     [((), ["ring_failed", "ring_unknown"]), ((DiskFull,), ["ring_unknown"]), ((MessagesLost,), [])],
 )
 def test_a_simulation_injects_only_the_faults_that_its_class_lists(accidents, missing):
+    """`missing` lists the outcomes of Ring that these faults cannot cause.
+
+    A restart would raise.
+    """
+
     class WithListedFaults(House):
         faults, start = accidents, staticmethod(start_without_restart)
 
@@ -121,6 +141,8 @@ def test_a_simulation_injects_only_the_faults_that_its_class_lists(accidents, mi
 def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_disabled(
     default_settings,
 ):
+    """`start_without_restart` raises if the controller starts from a saved record."""
+
     class NeverKilled(faulty_world(bell.controller, start_without_restart, [just(bell.Pressed())])):
         the_process_is_killed = the_process_dies_after_a_save = None
 
@@ -128,6 +150,7 @@ def test_the_controller_is_never_restarted_if_the_hypothesis_crash_rules_are_dis
 
 
 def test_custom_test_attributes_are_reset_between_random_runs():
+    """`short_runs` runs the bell several times from its start, and then resets the world."""
     counts = []
 
     class Counting(faulty_world(bell.controller, bell.start)):
@@ -140,5 +163,5 @@ def test_custom_test_attributes_are_reset_between_random_runs():
 
     world = Counting()
     world.short_runs(seed=0, events=[bell.Pressed()])
-    assert counts.count(1) > 1
+    assert counts.count(1) > 1  # `rings` has started from 0 more than once
     assert (world.rings, world.state, world.record) == (0, "quiet", None)

@@ -34,6 +34,11 @@ class Declared(bell.Bell):
 
 @pytest.mark.parametrize("model", [Unsupported, Declared])
 def test_a_controller_with_a_custom_store_passes_every_test_tool(model, find_error):
+    """Both models save values that the library's own format, RecordText, cannot store.
+
+    `find_error` runs one of the three test tools, and returns "" if that finds no error.
+    """
+
     def start(record, _now):
         return model(phase="quiet").resumed(record)
 

@@ -41,12 +41,14 @@ def saga_with_bug(request, tmp_path, monkeypatch):
 
 
 def test_exhaustive_exploration_finds_a_deliberate_bug_in_the_saga_example(saga_with_bug):
+    """The fixture plants each of BUGS in an order workflow.  `error` matches its report."""
     buggy, error = saga_with_bug
     result = explore(buggy.controller, buggy.start, environment=buggy.Services)
     assert re.search(error, str(result.counterexample)), result
 
 
 def test_random_simulation_finds_a_deliberate_bug_in_the_saga_example(saga_with_bug):
+    """The fixture plants each of BUGS in an order workflow.  Any 100 seeds should find it."""
     buggy, error = saga_with_bug
     for first_seed in (0, 100, 200):
         with pytest.raises(Violation, match=error):
@@ -56,6 +58,7 @@ def test_random_simulation_finds_a_deliberate_bug_in_the_saga_example(saga_with_
 def test_hypothesis_finds_a_deliberate_bug_in_the_saga_example_in_nine_of_ten_runs(
     saga_with_bug, default_settings
 ):
+    """The fixture plants each of BUGS in an order workflow.  `error` matches its report."""
     buggy, error = saga_with_bug
     detections = 0
     for number in range(10):
@@ -68,4 +71,5 @@ def test_hypothesis_finds_a_deliberate_bug_in_the_saga_example_in_nine_of_ten_ru
 
 
 def test_no_test_tool_finds_a_bug_in_the_unmodified_saga_example(find_error):
+    """`find_error` runs one of the three test tools, and returns "" if that finds no error."""
     assert find_error(saga.controller, saga.start, saga.Services) == ""
