@@ -24,7 +24,11 @@ ARTIFACTS = evolve(make.artifacts(etcd_version="3.5.30"), executor_uri="http://1
 def test_an_adoption_dry_run_requires_allow_mixed_versions_once_etcd_auth_is_enabled(
     tmp_path: Path,
 ) -> None:
-    """Having credentials does not mean that authentication is enabled."""
+    """The adopted cluster runs etcd 3.4, and the scheduler would add members with 3.5.
+
+    The scheduler has credentials from the start, but those alone do not mean that authentication is
+    enabled.
+    """
     with etcd_cluster("3.4.23", 1, tmp_path) as cluster:
         url = cluster.members[0].client_url
 

@@ -134,6 +134,7 @@ def test_nothing_is_restored_by_default() -> None:
 
 
 def test_restore_flags_reach_the_settings() -> None:
+    """`Source()` without arguments means the latest backup."""
     settings = restore_settings("-backup-url=s3://b", "-restore-from=latest", "-restore-older")
     assert (settings.source, settings.older, settings.automatic) == (Source(), True, False)
     assert restore_settings("-restore-from=file:///srv/x").source == Source(path="/srv/x")
@@ -141,6 +142,7 @@ def test_restore_flags_reach_the_settings() -> None:
 
 
 def test_the_restore_at_flag_applies_only_together_with_the_restore_from_flag() -> None:
+    """`Source()` means the latest backup, and `RestoreSettings()` means no restore."""
     flags = ("-backup-url=s3://b", "-restore-from=latest")
     assert restore_settings(*flags, "-restore-at=7").source == Source(at=Moment(revision=7))
     assert restore_settings(*flags, "-restore-at=").source == Source()

@@ -51,6 +51,7 @@ def parse(file):
     ids=["plain", "bom", "utf-16", "tabs", "no-break spaces", "markers"],
 )
 def test_a_config_file_gives_the_same_settings_whatever_editor_saved_it(parse, content):
+    """SAMPLE is a file with these five settings, comments and a non-ASCII character."""
     assert to_config(SchedulerConfig, parse(content)) == SchedulerConfig(
         master="127.0.0.1:1",
         cluster_name="shop",
@@ -67,6 +68,10 @@ def test_config_values_are_not_subject_to_yamls_implicit_type_conversion(parse, 
 
 
 def test_flags_override_environment_variables_which_override_the_config_file(parse):
+    """SAMPLE is the file: it has two etcd options and `auto_reseed: false`.
+
+    The keyword arguments of `parse` are environment variables without the prefix ETCD_MESOS_.
+    """
     assert parse(SAMPLE, ETCD_OPTION="a=1")["etcd_option"] == ("a=1",)
     assert parse(SAMPLE, "-etcd-option=b=2", ETCD_OPTION="a=1")["etcd_option"] == ("b=2",)
     assert parse(SAMPLE, "-auto-reseed")["auto_reseed"] is True
@@ -74,6 +79,7 @@ def test_flags_override_environment_variables_which_override_the_config_file(par
 
 
 def test_the_config_flag_overrides_the_config_environment_variable(file):
+    """SAMPLE sets the cluster name shop.  An empty -config means that no file is read."""
     file.write_text(SAMPLE)
     environment = {"ETCD_MESOS_CONFIG": str(file)}
     assert scheduler_flags.parse([], environment)["cluster_name"] == "shop"
@@ -127,6 +133,7 @@ def test_an_empty_file_sets_nothing(parse, text):
     ],
 )
 def test_a_config_file_error_gives_the_line_number_without_showing_secrets(file, text, error):
+    """MASTER is line 1, so `text` starts on line 2.  "hunter2" stands for a secret."""
     file.write_text(MASTER + text)
     with pytest.raises(BadUsage) as raised:
         scheduler.run(["-config", str(file)])

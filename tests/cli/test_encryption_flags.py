@@ -64,12 +64,19 @@ def test_several_public_keys_may_be_given() -> None:
 def test_bad_keys_are_refused_at_the_start_and_never_shown(
     arguments: list[str], error: str
 ) -> None:
+    """KEY and OTHER are two key pairs.
+
+    The file "key" has the private key of KEY, "public" its public key, and "typo" a truncated
+    private key.  An automatic restore needs a private key that matches a public key.
+    """
     with pytest.raises(BadUsage, match=error) as raised:
         parse_backup_flags(*arguments)
     assert KEY.private[16:40] not in str(raised.value)
 
 
 def test_a_backup_private_key_without_its_public_key_gets_a_warning() -> None:
+    """The file "key" has the private key of KEY.  OTHER is another key pair."""
+
     def warnings_for(*arguments: str) -> str:
         return "".join(parse_backup_flags(*arguments).warnings())
 
@@ -87,6 +94,7 @@ def test_a_backup_private_key_without_its_public_key_gets_a_warning() -> None:
 
 
 def test_the_file_of_private_keys_is_read_again_for_each_use() -> None:
+    """The file "key" has only the private key of KEY when the flags are parsed."""
     keys = parse_backup_flags(PRIVATE_KEY_FLAG + "key").private_keys
     stored = b"".join(age.encrypt([b"data"], 4, [OTHER.public])[1])
     Path("key").write_text(f"{KEY.private}\n\n# the new one\n{OTHER.private}\n")

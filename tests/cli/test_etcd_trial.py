@@ -73,7 +73,10 @@ def test_valid_options_are_accepted_and_leave_no_files(
 def test_derived_raft_log_options_are_accepted_and_fit_the_memory_limit(
     version: str, memory: int
 ) -> None:
-    """The retained entries fit even if each has the maximum size of 1.5 MiB."""
+    """The retained entries fit in two thirds of `memory` (MiB), even at 1.5 MiB each.
+
+    The options are the snapshot count and the catch-up entries, so their sum is what etcd retains.
+    """
     options = raft_log_arguments(memory * MEBIBYTE, 0, version, large_values=True)
     try_options(version, *options)
     kept = sum(int(option.partition("=")[2]) for option in options)
@@ -89,7 +92,10 @@ def test_the_trial_start_of_etcd_includes_the_options_that_the_scheduler_adds() 
 
 @pytest.mark.parametrize("release", [(3, 5, 0), (3, 5, 13)])
 def test_early_releases_of_3_5_get_only_options_that_they_have(release) -> None:
-    """etcd 3.4 stands in for them: it lacks the same option."""
+    """etcd 3.4 stands in for these releases, because it also lacks the catch-up option.
+
+    `check_options` would raise BadUsage if the scheduler passed that option.
+    """
     etcd_trial.check_options(binary("3.4.23"), release, [], DERIVED)
 
 
@@ -176,7 +182,10 @@ def test_the_trial_runs_an_etcd_with_a_relative_path() -> None:
 
 
 def test_a_request_limit_of_10_mib_is_refused_for_etcd_3_4() -> None:
-    """3.4 writes entries of more than 10 MiB to its log, and refuses to read them."""
+    """etcd 3.4 writes entries of more than 10 MiB to its log, and then refuses to read them.
+
+    The allowed maximum is 10 MiB minus 1 KiB.
+    """
     try_options("3.5.30", f"--max-request-bytes={32 * MEBIBYTE}")
     try_options("3.4.23", f"--max-request-bytes={8 * MEBIBYTE}")
     with pytest.raises(BadUsage, match=r"must be at most 10484736 with etcd 3\.4\.23"):
@@ -184,7 +193,7 @@ def test_a_request_limit_of_10_mib_is_refused_for_etcd_3_4() -> None:
 
 
 def test_a_request_limit_above_that_of_grpc_proxy_gets_a_warning() -> None:
-    """`etcd grpc-proxy` has gRPC's default limit, and no option to raise it."""
+    """`etcd grpc-proxy` has gRPC's default limit of 4 MiB, and no option to raise it."""
     assert not etcd_trial.warnings(["--max-request-bytes=4194304"])
     (line,) = etcd_trial.warnings(["--max-request-bytes=4194305"])
     assert "-front=gateway" in line

@@ -25,6 +25,7 @@ def parse(*arguments: str, **environment: str) -> dict[str, Any]:
 
 
 def test_unset_flags_have_their_defaults() -> None:
+    """`parse` uses six sample flags, which this file defines with these defaults."""
     assert parse() == {
         "master": "",
         "cluster_size": 3,
@@ -149,9 +150,11 @@ def test_help_lists_the_flags(spelling: str, capsys: pytest.CaptureFixture[str])
     text = capsys.readouterr().out
     for flag in FLAGS:
         assert f"-{flag.name}" in text
+    # A percent sign in a flag's description is printed as it is.
     assert "100% of it" in text
     assert "(default: 3)" in text
     assert "(default: true)" in text
+    # An empty default is not shown.
     assert "the master\n" in text
     assert "$ETCD_MESOS_CLUSTER_SIZE" in text
 

@@ -28,6 +28,10 @@ def help_of(capsys, *command):
 
 @pytest.mark.parametrize("name", FLAGS)
 def test_each_program_has_an_example_and_marks_required_flags(name):
+    """The example in -help must parse with the program's own flags.
+
+    Only the scheduler and the proxy require -master, so only their examples have it.
+    """
     code = f"from etcdmesos.cli.{name} import main; main()"
     text = subprocess.check_output([sys.executable, "-c", code, "-help"], text=True, timeout=60)
     program, *arguments = example_in(text)
@@ -39,6 +43,7 @@ def test_each_program_has_an_example_and_marks_required_flags(name):
 
 @pytest.mark.parametrize("command", ctl.COMMANDS, ids=lambda command: command.name)
 def test_each_command_has_an_example(command, capsys):
+    """The example in the help must parse, and its first argument must be a valid choice."""
     text = help_of(capsys, command.name)
     program, name, *arguments = example_in(text)
     assert (program, name) == (ctl.PROGRAM, command.name)

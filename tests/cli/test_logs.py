@@ -41,14 +41,17 @@ def logged_lines(folder: Path, *line_format: str) -> list[str]:
 def test_each_entry_is_one_line_without_control_characters(
     line_format: tuple[str, ...], tmp_path: Path
 ) -> None:
-    """This includes stderr, which supervisors forward."""
+    """The program logs three entries, two of them with line breaks and escape sequences.
+
+    `logged_lines` also checks that stderr, which supervisors forward, equals the log file.
+    """
     lines = logged_lines(tmp_path, *line_format)
     assert len(lines) == 3
     assert all(line.isprintable() for line in lines)
 
 
 def test_the_default_log_format_is_stable(tmp_path: Path) -> None:
-    """Existing scripts parse it."""
+    """Existing scripts parse this format.  The test program's second entry is an INFO entry."""
     _, info_entry, _ = logged_lines(tmp_path)
     assert re.fullmatch(
         r'at=\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z level=INFO where=x msg=phase said="it serves"',
@@ -57,6 +60,7 @@ def test_the_default_log_format_is_stable(tmp_path: Path) -> None:
 
 
 def test_logfmt_uses_the_conventional_keys(tmp_path: Path) -> None:
+    """The program logs "phase" with the extra fields `said` and `code`.  `said` becomes `msg`."""
     _, info_entry, _ = logged_lines(tmp_path, "logfmt")
     assert re.fullmatch(
         r'ts=\S+Z level=info logger=x event=phase msg="it serves" code=all_healthy', info_entry
@@ -64,6 +68,7 @@ def test_logfmt_uses_the_conventional_keys(tmp_path: Path) -> None:
 
 
 def test_json_has_the_same_keys_as_logfmt(tmp_path: Path) -> None:
+    """The program logs a warning with control characters, an INFO entry and an exception."""
     failed, info_entry, bug = map(json.loads, logged_lines(tmp_path, "json"))
     assert (failed["level"], failed["msg"], failed["reason"]) == (
         "warn",
@@ -89,7 +94,11 @@ def test_any_formatter_prints_the_details_on_one_line(caplog: pytest.LogCaptureF
 
 
 def test_a_wait_reason_is_logged_once_and_then_rate_limited() -> None:
-    """A starting member is logged only if it is still starting after MINOR_REASON_SECONDS."""
+    """Each reason is logged at most once in 600 s, even if two reasons alternate.
+
+    The second argument is the time in seconds.  A reason that is not the first in the list counts
+    only after it has lasted for MINOR_REASON_SECONDS.
+    """
     waits = WaitLogLimiter()
     offers, backoff = Reason(Code.WAITING_FOR_OFFERS), Reason(Code.BOOTSTRAP_BACKOFF)
     starting = Reason(Code.MEMBER_STARTING, member="etcd-1")
@@ -110,14 +119,20 @@ def test_characters_that_the_terminal_cannot_encode_are_replaced(monkeypatch):
 
 
 def test_the_log_file_is_reopened_after_logrotate_moves_it(tmp_path: Path) -> None:
-    """No signal is needed.  Otherwise entries would go to a file that is soon deleted."""
+    """The program logs "one", "two" and "three", and renames its log file after each entry.
+
+    It gets no signal.  Without reopening, entries would go to a file that is soon deleted.
+    """
     subprocess.run([sys.executable, "-c", ROTATING_PROGRAM], cwd=tmp_path, check=True, timeout=60)
     last_words = {path.name: path.read_text().split()[-1] for path in tmp_path.iterdir()}
     assert last_words == {"one.log": "msg=one", "two.log": "msg=two", "three.log": "msg=three"}
 
 
 def test_a_full_disk_is_reported_once_on_stderr(tmp_path: Path) -> None:
-    """Tracebacks are omitted, because the journal may be on the same disk."""
+    """The program logs "one", "two" and "three", here without renaming its log file.
+
+    Tracebacks are omitted, because the journal may be on the same disk.
+    """
     (tmp_path / "daemon.log").symlink_to("/dev/full")
     command = [sys.executable, "-c", ROTATING_PROGRAM.replace("os.rename", "print")]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, check=True, timeout=60)

@@ -38,7 +38,8 @@ class FakeRoutedSocket(socket.socket):
 def test_an_address_that_is_not_loopback_is_preferred(monkeypatch: pytest.MonkeyPatch) -> None:
     """Without a master, the route to ZooKeeper decides.
 
-    Its first server may be this machine, or may be missing from DNS.
+    Its first server may be this machine, or may be missing from DNS.  The fake socket reaches node1
+    from 127.0.0.1, reaches node2 and node3 from 10.0.0.5, and cannot resolve "gone".
     """
     monkeypatch.setattr(socket, "socket", FakeRoutedSocket)
     assert address_towards_any(["node1:2181", "gone:2181", "node2:2181"]) == "10.0.0.5"
@@ -74,6 +75,7 @@ def test_the_scheduler_stops_if_its_autodetected_address_turns_out_wrong(
     config = SchedulerConfig(master="earlier:5050", address=address_flag)
     addresses = choose_addresses(config, FixedMaster(config.master))
     check = AddressCheck(addresses, detector, lambda: posted.append("stop"))
+    # The real master appears, and the route to it starts at 10.0.0.5.
     detector._set_leader("node2:5050")
     assert posted == ["stop"] * stops
     assert ("10.0.0.5" in check.error) == stops

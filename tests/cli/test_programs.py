@@ -59,7 +59,10 @@ def test_the_error_for_a_missing_binary_lists_the_searched_places(
 def test_an_etcdutl_or_etcdctl_that_cannot_restore_snapshots_is_never_used(
     version: str, tmp_path: Path
 ) -> None:
-    """The tool is refused if a flag names it, and ignored if it is found next to etcd."""
+    """`tool` is an empty shell script with the right name.
+
+    It is refused if a flag names it, and ignored if it is found next to etcd.
+    """
     name = "etcdutl" if version >= "3.5" else "etcdctl"
     flag, release = f"{name}_bin", tuple(int(part) for part in version.split("."))
     etcd, tool = tmp_path / "etcd", write_executable(tmp_path / name)
@@ -83,7 +86,11 @@ def test_a_slow_restore_tool_is_an_error_instead_of_being_ignored(
 def test_the_previous_etcd_binary_is_kept_across_scheduler_upgrades(
     tmp_path: Path,
 ) -> None:
-    """Members that still use that etcd need it to restart after a power cut."""
+    """Members that still use that etcd need it to restart after a power cut.
+
+    Each start archives its programs.  The last three archives are kept, and the newest archive of
+    each of the last three etcd binaries.
+    """
 
     def start_scheduler(scheduler: int, etcd: int) -> list[str]:
         """Simulate a start, and return the etcd of each earlier archive, newest first."""
@@ -95,8 +102,10 @@ def test_the_previous_etcd_binary_is_kept_across_scheduler_upgrades(
             os.utime(archive, ns=(0, archive.stat().st_mtime_ns - 10**12))
         return [(archive / "etcd").read_text() for archive in archives]
 
+    # The first of nine scheduler versions has etcd 0, and all others have etcd 1.
     starts = [start_scheduler(n, etcd=0 if n == 0 else 1) for n in range(9)]
     assert starts[:4] == [[], ["0"], ["1", "0"], ["1", "1", "0"]]
     assert starts[-1] == ["1", "1", "0"]
+    # Three more etcd versions displace etcd 0 and etcd 1.
     assert [start_scheduler(10 + n, etcd=2 + n) for n in range(3)][-1] == ["3", "2"]
     assert len(list((tmp_path / "kept").iterdir())) == 3

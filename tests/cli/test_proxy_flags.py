@@ -40,6 +40,7 @@ def test_by_default_the_proxy_serves_the_default_cluster_on_localhost() -> None:
 
 
 def test_the_cluster_is_remembered_in_the_first_folder_that_is_set() -> None:
+    """The proxy saves what it knows of its cluster.  Each step adds a setting that wins."""
     environment = {"XDG_CACHE_HOME": "/xdg"}
     assert memory_folder(parse(), {}) == Path.home() / ".cache/etcd-mesos"
     assert memory_folder(parse(), environment) == Path("/xdg/etcd-mesos")
@@ -129,6 +130,10 @@ def test_an_unusable_temporary_folder_asks_for_the_data_dir_flag(
 def test_a_proxy_with_a_client_certificate_warns_if_it_listens_on_all_interfaces(
     tmp_path: Path,
 ) -> None:
+    """Any host could then use etcd through the proxy's certificate.
+
+    There is no warning on the default address, localhost, or with only a CA.
+    """
     ca, *certificate_flags = proxy_tls_flags(tmp_path)
     (tmp_path / "own.key").chmod(0o600)
     exposed = "-listen-client-urls=http://0.0.0.0:4001"

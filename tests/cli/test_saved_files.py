@@ -67,7 +67,10 @@ SAVED_FORMS = {
 
 @pytest.mark.parametrize("form_name", SAVED_FORMS)
 def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
-    """Members get only its certificate, without the rest of the file."""
+    """SAVED_FORMS changes a PEM file as a tool might: UTF-16, CR LF, added notes and so on.
+
+    Members get only the CA's certificate, without the rest of the file.
+    """
     authority = setup_with_ca(
         tmp_path, SAVED_FORMS[form_name](CA.certificate), SAVED_FORMS[form_name](CA.key)
     ).certificates.authority
@@ -77,7 +80,10 @@ def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_nam
 
 @pytest.mark.parametrize("form_name", SAVED_FORMS)
 def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
-    """The flags -mesos-ca-file, -zk-cert-file and similar ones name such files."""
+    """SAVED_FORMS changes a PEM file as a tool might: UTF-16, CR LF, added notes and so on.
+
+    The flags -mesos-ca-file, -zk-cert-file and similar ones name such files.
+    """
     files = [str(tmp_path / name) for name in ("ca.crt", "own.crt", "own.key")]
     for path, content in zip(files, (CA.certificate, CA.certificate, CA.key), strict=True):
         Path(path).write_bytes(SAVED_FORMS[form_name](content))
@@ -92,7 +98,10 @@ def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, 
 def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
     tmp_path, caplog, days, warnings
 ) -> None:
-    """The warning is daily.  For a one-year certificate, it starts over a month ahead."""
+    """A one-year certificate has `days` left, and is loaded six times.
+
+    The warning starts over a month before the expiry, and is repeated only daily.
+    """
     authority = setup_with_ca(tmp_path, *two_year_old_ca()).certificates.authority
     until = time.time() + days * DAY
     issued = authority.issue(client_contents("shop", until - 365 * DAY, 365 * DAY))
@@ -111,8 +120,10 @@ def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
 
 
 def test_a_certificate_whose_times_lack_seconds_is_accepted(tmp_path, caplog) -> None:
-    """etcd accepts it too.  It gets no expiry warning."""
+    """etcd accepts such a certificate too.  It gets no expiry warning."""
     whole = ssl.PEM_cert_to_DER_cert(CA.certificate.decode())
+    # In DER, a time is the tag 0x17, a length and YYMMDDhhmmssZ.  Cut the seconds from both times,
+    # and shorten each enclosing length by those 4 bytes.
     moment = rb"\x17\r(\d{10})\d\dZ"
     short = re.sub(moment, lambda match: b"\x17\x0b" + match[1] + b"Z", whole)
     short = short.replace(b"0\x1e\x17\x0b", b"0\x1a\x17\x0b")
@@ -240,10 +251,10 @@ def test_a_ca_with_ip_constraints_accepts_only_members_in_its_range(tmp_path) ->
 
 
 def test_names_that_the_ca_may_not_sign_are_omitted_from_certificates(tmp_path) -> None:
-    """Otherwise every peer would reject the certificate.
+    """The CA may sign host names only below members.etcd-mesos.
 
-    Members then serve without their agent's host name, and the admin interface only at its IP
-    addresses.
+    Every peer would reject a certificate with other names.  Members therefore serve without their
+    agent's host name, and the admin interface only at its IP addresses.
     """
     certificate, key = make_ca(name_constraints(x509.DNSName("members.etcd-mesos")))
     setup = setup_with_ca(tmp_path, pem(certificate), private_pem(key))
@@ -257,6 +268,7 @@ def test_names_that_the_ca_may_not_sign_are_omitted_from_certificates(tmp_path) 
     signed = events.get(timeout=60.0)
     port.close()
     assert isinstance(signed, CertificateSigned)
+    # The first name is the one that all members share, below members.etcd-mesos.
     assert alternative_names(signed.certificate.encode()) == ["10.1.2.3", contents.names[0]]
     serving = admin_identity(setup.certificates.authority, "0.0.0.0", "10.1.2.3")
     assert alternative_names(serving.certificate) == ["0.0.0.0", "10.1.2.3", "127.0.0.1", "::1"]
@@ -272,7 +284,7 @@ def alternative_names(certificate: bytes) -> list[str]:
 
 
 def test_a_renewed_ca_certificate_is_preferred_to_the_expired_one(tmp_path) -> None:
-    """Both are in one file and have the same key."""
+    """Both certificates are in one file and have the same key.  `days` count from today."""
     certificate, key = make_ca(days=(-30, -1))
     renewed = make_ca(key=key)[0]
     authority = setup_with_ca(
@@ -376,7 +388,10 @@ def test_the_proxy_refuses_a_certificate_that_names_an_etcd_user(tmp_path) -> No
 
 @pytest.mark.parametrize("form_name", SAVED_FORMS)
 def test_the_proxy_accepts_only_tls_files_that_etcd_can_read(tmp_path, form_name) -> None:
-    """The front opens the files itself.  It tolerates notes and CR LF, but nothing else."""
+    """The etcd that serves as the proxy's front opens the files itself.
+
+    SAVED_FORMS changes a PEM file as a tool might, and etcd tolerates only notes and CR LF.
+    """
     flags = proxy_tls_flags(tmp_path)
     read_tls_files_as_proxy(flags)
     (tmp_path / "ca.crt").write_bytes(SAVED_FORMS[form_name](CA.certificate))
@@ -410,7 +425,10 @@ def test_ctl_refuses_an_admin_ca_file_without_a_certificate(tmp_path) -> None:
 
 
 def test_the_ca_signs_certificates_only_for_addresses_in_its_permitted_range(tmp_path) -> None:
-    """The executor checks the validity period."""
+    """The second certificate is not valid for another 5 days, but is signed anyway.
+
+    The executor checks the validity period.  Only the third address is outside the CA's range.
+    """
     certificate, key = make_ca(name_constraints(x509.IPAddress(ip_network("10.0.0.0/8"))))
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     authority = setup_with_ca(tmp_path, pem(certificate), private_pem(key)).certificates.authority

@@ -174,9 +174,10 @@ def test_mesos_user_sets_the_user_of_member_tasks() -> None:
 
 
 def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
-    """With a shorter timeout, Mesos would kill the cluster when the scheduler restarts.
+    """The minimum is the ZooKeeper session timeout (by default 10 s) plus 60 s for a takeover.
 
-    The value is raised instead of refused, because a failed upgrade would let it expire.
+    With less, Mesos would kill the cluster when the scheduler restarts.  The value is raised
+    instead of refused, because a failed upgrade would let it expire.
     """
     persist_flag = "-zk-framework-persist=file:///x"
     for value, used in (("0", 70.0), ("69", 70.0), ("70", 70.0), ("100", 100.0)):
@@ -191,6 +192,7 @@ def test_the_failover_timeout_leaves_time_for_a_takeover() -> None:
 
 
 def test_the_member_timeout_is_raised_to_three_probe_intervals() -> None:
+    """The default member timeout is 60 s.  The second flag only avoids an unrelated warning."""
     arguments = ("-probe-interval-seconds=30s", "-zk-framework-persist=file:///x")
     (line,) = warnings(parse(*arguments))
     assert line.startswith("-member-timeout=60 is raised to 90: ")
@@ -199,6 +201,7 @@ def test_the_member_timeout_is_raised_to_three_probe_intervals() -> None:
 
 @pytest.mark.parametrize("value", ["0", "0s", "10s", "1m30s"])
 def test_a_keepalive_limit_that_forbids_the_schedulers_pings_gives_a_warning(value: str) -> None:
+    """The scheduler pings etcd every 10 s, so the limit must be lower.  To etcd, 0 means 5 min."""
     option = "-etcd-option=grpc-keepalive-min-time"
     arguments = (f"{option}={value}", "-zk-framework-persist=file:///x")
     (line,) = warnings(parse(*arguments))
@@ -207,7 +210,10 @@ def test_a_keepalive_limit_that_forbids_the_schedulers_pings_gives_a_warning(val
 
 
 def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
-    """A slow election must not be mistaken for a loss of quorum."""
+    """A slow election must not be mistaken for a loss of quorum.
+
+    The default timeout is 240 s, and the minimum is five election timeouts, here 5 times 50 s.
+    """
     slow = "-etcd-option=election-timeout=50000"
     for arguments, used in (((), 240.0), ((slow,), 250.0), ((slow, "-reseed-timeout=300"), 300.0)):
         assert settings(*arguments).reseed_timeout == used
@@ -407,9 +413,11 @@ def test_a_disk_that_an_empty_member_would_exceed_is_refused(flags: str, error: 
 
 
 def test_a_custom_quota_may_be_at_most_a_quarter_of_the_disk_limit() -> None:
+    """The default disk limit is 4096 MiB."""
     max_quota = 1024 * MIB
     option = "-etcd-option=quota-backend-bytes="
     assert settings(f"{option}{max_quota}").quota_bytes == max_quota
+    # The quota becomes its own setting, and does not stay among the options.
     assert settings(f"{option}{max_quota}").etcd_options == ()
     assert f"must be 1 to {max_quota}" in usage_error(f"{option}{max_quota + 1}")
     assert settings(f"{option}{4096 * MIB}", "-sandbox-disk-limit=16384").quota_bytes == 4096 * MIB
@@ -443,7 +451,7 @@ def test_an_invalid_compaction_retention_is_refused(value: str) -> None:
 
 
 def test_custom_etcd_compaction_options_cannot_be_combined_with_the_retention_flag() -> None:
-    """The framework then adds no compaction options of its own."""
+    """With such options the retention is "0", so the framework adds no compaction options."""
     mode_option = "-etcd-option=auto-compaction-mode=revision"
     result = settings(mode_option, "-etcd-option=auto-compaction-retention=1000")
     assert result.auto_compaction == "0"
@@ -547,7 +555,10 @@ def test_bad_constraints_are_refused_in_the_flag_and_in_the_variable(text: str, 
 
 
 def test_zookeeper_urls_are_read_and_masked(tmp_path: Path) -> None:
-    """A password in a URL also gets a warning, because it belongs in a file."""
+    """A password in a URL also gets a warning, because it belongs in a file.
+
+    The second warning is about the record's URL, which has no credentials.
+    """
     setup = parse("-master=zk://me:secret-1@h1/mesos", "-zk-framework-persist=zk://h1,h2/etcd")
     assert setup.master.master == "zk://me:***@h1:2181/mesos"
     assert setup.master.zookeeper.password == "secret-1"
@@ -638,7 +649,11 @@ def test_a_world_readable_secret_file_gets_a_warning(tmp_path: Path) -> None:
 def test_etcd_releases_with_known_bugs_get_a_warning(
     version: tuple[int, ...], without_users: int, with_users: int, tmp_path: Path
 ) -> None:
-    """With authentication, a new 3.4.16 member rejects the tokens of clients and backups."""
+    """The parameters are the numbers of warnings without and with etcd authentication.
+
+    etcd 3.5.0 to 3.5.2 can lose writes.  Before 3.4.22 and 3.5.6, a new member may reject the
+    tokens of clients and backups.
+    """
     user = tmp_path / "user"
     user.write_text("root:pw")
     assert len(scheduler_warnings.warnings_about_etcd(version, parse().config)) == without_users

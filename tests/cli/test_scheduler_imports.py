@@ -17,6 +17,7 @@ IMPORTED_LATER = {
 
 
 def test_the_scheduler_reads_its_flags_before_it_imports_slow_modules():
+    """IMPORTED_LATER has slow packages such as grpc, botocore and cryptography."""
     command = [sys.executable, "-c", "import etcdmesos.cli.scheduler, sys; print(*sys.modules)"]
     modules = set(subprocess.check_output(command, text=True).split())
     assert "etcdmesos.daemons.scheduler" in modules

@@ -55,6 +55,11 @@ etcd-option: auth-token=jwt,hunter2
 
 
 def test_simulator_flags_override_the_config_file(tmp_path, capsys):
+    """CONFIG has cluster-size: 5, passwords ("hunter2"), and two settings that are not simulated.
+
+    With 3 members on 3 agents, a lost machine's member is never replaced (None).  The report
+    advises a fourth agent, with which the member is back soon after the 10 s timeout.
+    """
     (path := tmp_path / "scheduler.yaml").write_text(CONFIG)
     flags = "-cluster-size=3 -member-timeout=10s -agents=3 -failure=machine -seeds=1 -jobs=1"
     assert sim.run([f"-config={path}", "-output=json", *flags.split()]) == 0
@@ -69,6 +74,7 @@ def test_simulator_flags_override_the_config_file(tmp_path, capsys):
 
 
 def test_the_report_prints_the_limit_on_lost_writes_and_its_conditions(capsys):
+    """The column AT MOST shows 10 s, the default interval at which the change log is stored."""
     flags = "-backup-url=s3://backups/etcd -restore-policy=auto -failure=all-data -seeds=1 -jobs=1"
     assert sim.run(flags.split()) == 0
     output = capsys.readouterr().out
@@ -84,7 +90,7 @@ def test_the_simulator_reports_a_config_file_error_with_its_line_number(tmp_path
 
 
 def test_the_summary_is_short_unless_it_is_verbose(capsys, monkeypatch):
-    """The variables of other programs do not turn it into a report."""
+    """ETCD_MESOS_ variables for other programs do not turn the summary into a failure report."""
     monkeypatch.setenv("ETCD_MESOS_CONFIG", "missing.yaml")
     monkeypatch.setenv("ETCD_MESOS_OUTPUT", "yaml")
     sim.run(["-seeds=1", "-cluster-size=1"])
@@ -93,6 +99,7 @@ def test_the_summary_is_short_unless_it_is_verbose(capsys, monkeypatch):
     assert last == "violations  0"
     assert len(middle) <= 5
     sim.run(["-seeds=1", "-cluster-size=1", "-verbose"])
+    # Only the verbose summary lists the invariants by name.
     assert "no_stray_survives" in capsys.readouterr().out
 
 

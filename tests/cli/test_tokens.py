@@ -80,7 +80,11 @@ def test_a_token_can_be_replaced_without_a_restart(tmp_path: Path) -> None:
 def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_missing(
     tmp_path: Path, content, statuses
 ) -> None:
-    """A token is always required, and a repaired file works without a restart."""
+    """alice's token is removed, and `statuses` are the responses to alice and to bob.
+
+    `content` is the file's new text, or a function that creates something else at its path. 403
+    means that no valid token is left.  The repaired file works without a restart.
+    """
     link, valid, edited = (tmp_path / name for name in ("tokens", "valid", "edited"))
     valid.write_text(f"alice:{TOKEN}\nbob:{OTHER_TOKEN}")
     if isinstance(content, str):
@@ -105,6 +109,7 @@ def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_mis
 def test_a_token_file_that_becomes_invalid_is_logged_once(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """Two unnamed tokens make the file invalid.  The old token is still in it, and stays valid."""
     file = tmp_path / "tokens"
     file.write_text(TOKEN)
     tokens = TokenFile("admin-token-file", str(file))
@@ -116,7 +121,10 @@ def test_a_token_file_that_becomes_invalid_is_logged_once(
 
 
 def test_only_the_scheduler_suggests_creating_a_missing_token_file(tmp_path: Path) -> None:
-    """A new token for etcd-mesos-ctl would not match the schedulers' token."""
+    """-admin-token-file is the scheduler's flag, and -token-file is that of etcd-mesos-ctl.
+
+    A new token for etcd-mesos-ctl would not match the schedulers' token.
+    """
     file = str(tmp_path / "tokens")
     with pytest.raises(BadUsage, match="create it with"):
         read_tokens("admin-token-file", file)

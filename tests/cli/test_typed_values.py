@@ -88,7 +88,7 @@ def test_an_empty_config_file_or_an_exposed_password_gets_a_warning(tmp_path):
 def test_client_cert_warns_that_a_validity_of_365_without_a_unit_means_seconds(
     tmp_path, monkeypatch, capsys
 ):
-    """Also, `no` after a switch is still a name."""
+    """The "no" after -as-user is the certificate's name, and not the value of that switch."""
     monkeypatch.chdir(tmp_path)
     with pytest.raises(BadUsage, match="before the year 10000"):
         ctl.run(["ca", "init", "-valid-for=9999y"], {})

@@ -43,6 +43,11 @@ def cluster_and_client(story, token=TOKEN):
 
 
 def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsys):
+    """The test runs four code blocks of docs/library/client.md.
+
+    They print the members, request the replacement of etcd-2, wait for it, and preview a reseed,
+    which is refused.  REPLACEMENT plays Mesos and etcd during the replacement.
+    """
     monkeypatch.chdir(tmp_path)
     (tmp_path / "token").write_text(TOKEN)
     with cluster_after("given healthy") as stage:
@@ -57,6 +62,11 @@ def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsy
 
 
 def test_a_wait_can_be_repeated_after_a_timeout(caplog, capsys):
+    """The restore only advances when the test plays FINISH_RESTORE.
+
+    Its result names the backup that undoes it.  The client neither logs a retry nor prints
+    anything.
+    """
     caplog.set_level(logging.INFO, "etcdmesos.client")
     with cluster_and_client(BACKED_UP) as (stage, client):
         operation = client.restore(BACKUP, over_living=True)
@@ -72,6 +82,10 @@ def test_a_wait_can_be_repeated_after_a_timeout(caplog, capsys):
 
 
 def test_waiting_for_a_cluster_to_become_read_only_or_healthy_respects_the_timeout():
+    """ "given-logged" is a healthy cluster with a change log, and LOST has lost all members.
+
+    The test does not advance either cluster, so both waits time out.
+    """
     with cluster_and_client("given-logged") as (_, client), pytest.raises(WaitTimeout):
         client.close_cluster().wait(timeout=0)
     with cluster_and_client(LOST) as (_, client), pytest.raises(WaitTimeout, match="is gone"):
@@ -90,6 +104,10 @@ def test_waiting_for_a_cancelled_operation_fails():
     "earlier_backup_end", ["backup sent\nbackup counted", "backup failed no room"]
 )
 def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlier_backup_end):
+    """An earlier backup is in progress at the request, and then succeeds or fails.
+
+    The wait ends only with the next backup, whose reason is "manual".
+    """
     with cluster_and_client("given healthy backups=yes\ncatalogue\nbackup opened") as (
         stage,
         client,
@@ -105,6 +123,10 @@ def test_waiting_for_a_backup_ignores_one_that_started_before_the_request(earlie
 
 
 def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_failed():
+    """etcd-4 replaces etcd-2, and etcd-3 fails right after etcd-2 is removed.
+
+    The wait must return the result that the event history has for the operation.
+    """
     with cluster_and_client("given healthy") as (stage, client):
         operation = client.replace("etcd-2")
         stage.play(REPLACEMENT.removesuffix("etcd etcd-1 etcd-3 etcd-4\ntick 3"))
@@ -117,16 +139,18 @@ def test_waiting_for_a_replacement_succeeds_even_if_another_member_has_since_fai
 
 @pytest.mark.parametrize("history", ["kept", "lost"])
 def test_waiting_for_a_backup_fails_if_another_scheduler_takes_over(history):
+    """The new scheduler does not continue the backup, whether or not it has the event history."""
     with cluster_and_client(BACKED_UP) as (stage, client):
         operation = client.backup()
         if history == "lost":
-            stage.events.__init__()
+            stage.events.__init__()  # empties the event history
         stage.play(SCHEDULER_FAILOVER)
         with pytest.raises(OperationFailed, match="another scheduler has taken over"):
             operation.wait(LIMIT)
 
 
 def test_waiting_for_an_operation_fails_if_its_result_has_left_the_event_history(monkeypatch):
+    """The history keeps only 4 events, so six more requests push the operation out of it."""
     monkeypatch.setattr(event_log, "KEPT", 4)
     with cluster_and_client("given healthy") as (_, client):
         operation = client.replace("etcd-2")
@@ -137,6 +161,7 @@ def test_waiting_for_an_operation_fails_if_its_result_has_left_the_event_history
 
 
 def test_waiting_falls_back_to_the_status_if_the_scheduler_returns_no_operation_id(monkeypatch):
+    """The patch removes the ID from the response.  REPLACEMENT plays the whole replacement."""
     with cluster_and_client("given healthy") as (stage, client):
         monkeypatch.setattr(stage.events, "await_order_id", lambda *_: None)
         operation = client.replace("etcd-2")
@@ -164,6 +189,7 @@ def test_changes_need_the_admin_token_but_status_and_dry_runs_do_not():
         with pytest.raises(BadUsage, match="set token or token_file"):
             client.defrag()
     assert (status.healthy, status.serving, status.leader) == (True, True, "etcd-1")
+    # Names sort by time, and BACKUP is the older of the cluster's two backups.
     assert status.newest_backup > BACKUP
     assert status.endpoints() == [member.client_url for member in status.members]
     assert not stage.requests

@@ -61,6 +61,11 @@ def client(etcd_site):
 def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
     etcd_site, client, capsys, caplog
 ):
+    """The snapshot has /orders/1, /orders/2 and /other as "old", and etcd has only /orders/2.
+
+    The example in docs/library/client.md restores /orders/, and prints the created and the
+    overwritten keys.  The client has no token, so no backup is taken first.
+    """
     example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(etcd_site.snapshot))
     result = manual.run(example, client=client)["result"]
     assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
@@ -70,6 +75,11 @@ def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
 
 
 def test_the_manuals_example_code_recovers_lost_writes(etcd_site, client, capsys):
+    """The former member "old" has /orders/1 and /orders/2, and etcd has a newer /orders/2.
+
+    The example in docs/library/client.md prints whether each key has changed since, and puts back
+    only the unchanged one.
+    """
     result = manual.run(manual.LOST_WRITES, client=client)["recovered"]
     assert capsys.readouterr() == ("old b'/orders/1' False\nold b'/orders/2' True\n", "")
     assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "new"}
@@ -77,6 +87,7 @@ def test_the_manuals_example_code_recovers_lost_writes(etcd_site, client, capsys
 
 
 def test_a_restore_with_an_empty_key_list_or_prefix_changes_no_keys(etcd_site, client):
+    """An empty selection must not mean all keys, although the snapshot has keys to restore."""
     with plan_lost_writes(client, keys=[], overwrite=True) as plan:
         plan.apply()
     for selection in ({}, {"prefix": ""}, {"key": b""}):
@@ -94,6 +105,7 @@ def test_a_backup_target_of_the_wrong_type_is_refused(mistake):
 def test_a_key_written_between_planning_and_applying_a_restore_is_not_overwritten(
     etcd_site, client
 ):
+    """The plan would put back a former member's /orders/2, but a client writes that key first."""
     with plan_lost_writes(client, keys=["/orders/2"], overwrite=True) as plan:
         result = plan.apply(before_writing=lambda _: etcd_site.etcdctl("put", "/orders/2", "newer"))
     assert result.changed_meanwhile.first == (b"/orders/2",)
@@ -104,7 +116,7 @@ def test_a_key_restore_deletes_its_temporary_files_after_an_exception(etcd_site,
     source, config = f"file://{etcd_site.snapshot}", KeysConfig(work_dir=str(tmp_path))
     planning = plan_key_restore(client, source, prefix="/", at=2, config=config)
     with pytest.raises(FileNotFoundError), planning as plan:
-        (tmp_path / "missing").read_text()
+        (tmp_path / "missing").read_text()  # any error inside the block
     assert not list(tmp_path.iterdir())
     with pytest.raises(BadUsage, match="only inside its with block"):
         plan.apply()

@@ -73,12 +73,17 @@ def test_the_config_rejects_what_the_flag_parser_would(setting, message):
 
 
 def test_the_first_example_in_embedding_md_creates_a_scheduler():
+    """The example runs only up to its `with` block.  `admin_url` is empty until a start."""
     names = {}
     exec(blocks("library/embedding.md")[0].partition("with ")[0], names)  # noqa: S102
     assert names["Scheduler"](names["config"]).admin_url == ""
 
 
 def test_a_scheduler_runs_in_any_thread_until_stopped_and_only_once(config):
+    """`leaves_no_trace` fails if a thread, an open file or a changed process setting remains.
+
+    `run` returns the final message, which is empty after a normal stop.
+    """
     scheduler = Scheduler(config)
     with leaves_no_trace(), ThreadPoolExecutor() as pool:
         running = pool.submit(scheduler.run)
@@ -109,6 +114,10 @@ def test_a_scheduler_that_is_stopped_before_it_starts_exits_cleanly(config):
 
 
 def test_a_failed_start_releases_its_ports_and_its_lock(config, tmp_path):
+    """The first start fails because the test holds the admin port.
+
+    The second start uses the same ports and the same locked record folder.
+    """
     config = evolve(
         config,
         admin_port=free_port(),

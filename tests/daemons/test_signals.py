@@ -35,4 +35,8 @@ threading.Timer(0.3, signal.raise_signal, [signal.SIGTERM]).start()
 
 @pytest.mark.parametrize("blocking", ["daemon.run()", "with daemon: daemon.wait()"])
 def test_a_signal_to_another_thread_stops_an_idle_daemon(blocking):
+    """PROGRAM raises SIGTERM in a timer thread while the main thread is in `blocking`.
+
+    Its handler stops the daemon.  If the handler never ran, the process would time out.
+    """
     subprocess.run([sys.executable, "-c", PROGRAM + blocking], check=True, timeout=LIMIT)

@@ -58,6 +58,11 @@ def listen_flag(listener=None, host="127.0.0.1"):
 
 
 def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
+    """The active scheduler and a standby each send READY=1 once, and check their files on SIGHUP.
+
+    `reload` sends that signal and returns the resulting log line.  "hunter2" stands for a password,
+    which must not be logged.
+    """
     config = tmp_path / "scheduler.yaml"
     record = f"-zk-framework-persist={shared_servers(1).url(f'/{uuid.uuid4()}')}"
     settings = "ca-cert-file: ca.crt\nca-key-file: ca.key\netcd-credentials-file: user\n"
@@ -70,6 +75,7 @@ def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
     active.wait_until_ready()
     assert get(f"127.0.0.1:{port}", "/livez")[0] == 200
     standby = start(*scheduler_command(record, f"-config={config}"))
+    # This scheduler finds the record of a cluster with another name, so it must exit.
     misnamed = start(
         *scheduler_command(record, "-cluster-name=typo", "-framework-name=etcd-default")
     )
@@ -83,6 +89,7 @@ def test_schedulers_notify_systemd_of_readiness_and_reloads(start, tmp_path):
     assert "no restart is needed" in active.reload()
     config.write_text(settings + "backup-kep: 3d")
     assert re.search("cannot reload.*yaml:4: unknown key", active.reload())
+    # These two changes need a restart, so the reload lists them.
     config.write_text(settings + "framework-weburi: http://me:hunter2@localhost")
     ca.install(tmp_path, ca.certificate(time.time() + 200 * DAY))
     for service in (standby, active):
@@ -106,8 +113,10 @@ def test_a_scheduler_without_zookeeper_waits_and_is_not_ready(start):
     ids=["executable", "pip"],
 )
 def test_the_proxy_survives_sighup_during_startup(start, program, front):
+    """The test sends SIGHUP repeatedly until the proxy reports readiness."""
     service = start(program, f"-front={front}", f"-etcd-bin={binary(VERSIONS[-1])}", listen_flag())
     maps = Path(f"/proc/{service.process.pid}/maps")
+    # Once libssl is loaded, the program is in its imports, and must already ignore SIGHUP.
     until(lambda: "libssl" in maps.read_text() or service.has_notified(), pause=0.001)
 
     def ready_after_sighup():
@@ -120,6 +129,7 @@ def test_the_proxy_survives_sighup_during_startup(start, program, front):
 
 
 def test_a_reload_does_not_block_if_the_config_file_is_a_named_pipe(start, tmp_path, monkeypatch):
+    """The pipes are written only once, for the start, so reading them again would block forever."""
     monkeypatch.chdir(tmp_path)  # a socket's path must be short
     os.mkfifo("config")
     os.mkfifo("user")
@@ -131,6 +141,10 @@ def test_a_reload_does_not_block_if_the_config_file_is_a_named_pipe(start, tmp_p
 
 
 def test_a_client_that_connects_between_two_proxies_gets_its_answer(start, listener, tmp_path):
+    """The test holds the listening socket as systemd does, and passes it to each new proxy.
+
+    Each request is sent while no proxy runs, and waits in the socket's queue.
+    """
     flags = ("-front=tcp", "-cluster-name=c", listen_flag(listener, "localhost"))
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as etcd, closing(master([], etcd)) as mesos:
         for stop_signal in (signal.SIGTERM, signal.SIGKILL, signal.SIGKILL):
@@ -142,6 +156,11 @@ def test_a_client_that_connects_between_two_proxies_gets_its_answer(start, liste
 
 
 def test_a_socket_that_does_not_fit_the_settings_is_closed_until_it_fits_again(start, listener):
+    """`listener` is the socket that systemd passes, and each `change` makes it unusable.
+
+    One sets another port, and the other a front that opens its own socket.  The proxy then stops
+    listening on it, and advises updating the units.
+    """
     matching_command = (
         PROXY,
         "-front=tcp",
@@ -159,6 +178,11 @@ def test_a_socket_that_does_not_fit_the_settings_is_closed_until_it_fits_again(s
 
 
 def test_a_proxy_does_not_use_sockets_passed_to_its_parent_or_its_host_program(start, listener):
+    """`listener` is on another port, so a proxy that took it would stop it from listening.
+
+    In the first case LISTEN_PID names another process.  In the second, the proxy is embedded in the
+    program that got the socket.
+    """
     start(PROXY, "-front=tcp", listen_flag(), listener=listener, listen_pid=1).wait_until_ready()
     host_program = f"""if True:
         from etcdmesos.daemons.proxy import Proxy, ProxyConfig
@@ -188,6 +212,10 @@ def test_a_stopping_proxy_does_not_wait_for_a_frozen_zookeeper(start):
 
 
 def test_daemons_exit_with_status_1_if_the_host_lacks_their_listen_address(start):
+    """192.0.2.1 is reserved for documentation.
+
+    The address may appear later during boot, and systemd retries after status 1 but not after 2.
+    """
     for service in (
         start(*scheduler_command("-address=192.0.2.1")),
         start(PROXY, "-front=tcp", "-listen-client-urls=http://192.0.2.1:2379"),

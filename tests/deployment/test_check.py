@@ -111,6 +111,7 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
     assert (result.returncode, result.stderr) == (0, ""), result.stdout
     assert {entry["outcome"] for entry in json.loads(result.stdout)} == {"ok"}, result.stdout
     assert folder_contents(tmp_path) == before
+    # The parent znode still has only the masters' znode.
     assert session.send_request(lambda zk: zk.get_children_async(path.rpartition("/")[0])) == [
         "mesos"
     ]
@@ -156,6 +157,11 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
     ids="+".join,
 )
 def test_each_mistake_fails_its_own_check_with_a_remedy(config, tmp_path, mistakes):
+    """`mistakes` maps the name of a check to (bad flag, cause, remedy).
+
+    `config` is otherwise valid, and Mesos has two agents.  The file "right" has the correct Mesos
+    secret, and "wrong" has "a:wrong".  A path below "right" cannot be created.
+    """
     lines = check(config, *(flag.replace("$PWD", str(tmp_path)) for flag, *_ in mistakes.values()))
     assert checks_with("FAILED", lines) == list(mistakes)
     for name, (_, cause, remedy) in mistakes.items():
@@ -166,6 +172,7 @@ def test_each_mistake_fails_its_own_check_with_a_remedy(config, tmp_path, mistak
 def test_a_busy_port_a_wrong_znode_and_a_missing_tool_fail_their_checks(
     config, tmp_path, monkeypatch
 ):
+    """etcd is copied to a folder without etcdutl, and no master is registered at /nowhere."""
     shutil.copy(binary("3.5.30"), tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
     nowhere = real_zookeeper.shared_servers(1).url("/nowhere")
@@ -193,6 +200,11 @@ def test_the_command_exits_although_every_server_is_silent(config):
 
 
 def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(config, zookeeper):
+    """The stored cluster is to start from a backup, but the config has no -restore-from.
+
+    The file "wrong" has the credentials of another ZooKeeper user.  The last step damages the
+    record.
+    """
     session, path = zookeeper
     znode = f"{path}/etcd-shop/record"
     ZooKeeperStore(session, path, "etcd-shop").save(evolve(RECORD, starts_from=Origin.BACKUP))
@@ -212,6 +224,10 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
 def test_a_trace_of_an_earlier_cluster_fails_the_check_because_it_blocks_the_start(
     config, tmp_path, zookeeper
 ):
+    """An earlier cluster has served and left notes in ZooKeeper and in -artifact-dir.
+
+    Its record is gone.  Either note fails the check until -start-empty confirms an empty start.
+    """
     origin, state_flag = origin_of("earlier"), f"-artifact-dir={tmp_path}"
     (tmp_path / "etcd-shop").mkdir()
     notes = ZooKeeperHistory(*zookeeper, "etcd-shop", "endings")
@@ -219,11 +235,13 @@ def test_a_trace_of_an_earlier_cluster_fails_the_check_because_it_blocks_the_sta
     assert f"-start-empty={origin}" in check(config)["cluster"]
     notes.delete_all()
     assert checks_with("FAILED", check(config, state_flag)) == ["cluster"]
+    # The check has not copied the note back to ZooKeeper.
     assert notes.names() == []
     assert "would start empty" in check(config, state_flag, f"-start-empty={origin}")["cluster"]
 
 
 def test_a_ca_with_ip_constraints_fails_the_check(config):
+    # This overwrites the CA in the config's folder.
     make_certificate("ca", IP_CONSTRAINTS)
     lines = check(config)
     assert checks_with("FAILED", lines) == ["certificates"]
@@ -231,12 +249,18 @@ def test_a_ca_with_ip_constraints_fails_the_check(config):
 
 
 def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zookeeper):
+    """The config has -cluster-size=1, but the stored cluster has since grown to 3."""
     grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))
     ZooKeeperStore(*zookeeper, "etcd-shop").save(grown)
     assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
 
 
 def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(config, zookeeper):
+    """The record has settings from `config apply`, which outrank the flags of the check.
+
+    The stored size, failover timeout and etcd option are reported.  The overridden probe interval
+    causes no warning about -member-timeout.
+    """
     applied = ClusterConfig(failover_timeout_seconds=30, etcd_option=("removed-option=1",))
     record = evolve(RECORD, served=True, target_size=2, config=applied)
     ZooKeeperStore(*zookeeper, "etcd-shop").save(record)
@@ -250,6 +274,12 @@ def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(conf
 
 
 def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
+    """Several risky but valid settings cause warnings in seven checks.
+
+    The token is world-readable, the new CA expires in a day and has not signed proxy.crt, the disk
+    is small, two members fill both agents, and the target has encrypted backups of an earlier
+    cluster but the config has no private key.
+    """
     authority = new_authority(time.time() - 3600, time.time() + 86400)
     (tmp_path / "ca.crt").write_bytes(authority.certificate)
     (tmp_path / "ca.key").write_bytes(authority.key)
@@ -271,6 +301,7 @@ def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
 
 @pytest.mark.parametrize(("days", "outcome"), [(29, "warning"), (-0.01, "FAILED")])
 def test_client_certificates_in_the_folder_are_checked(config, tmp_path, days, outcome):
+    """The certificate app.crt expires in `days`: soon in one case, and in the past in the other."""
     contents = client_contents("app", time.time(), days * DAY)
     issued = Authority.read("ca.crt", "ca.key").issue(contents)
     (tmp_path / "app.crt").write_bytes(issued.certificate)

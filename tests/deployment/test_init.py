@@ -38,6 +38,10 @@ def setup_from(folder):
 
 
 def test_the_generated_config_folder_still_works_after_it_is_moved(tmp_path):
+    """The CA, the token and the backup key must all load from the new place.
+
+    No secret may appear in the output of `init`, or in a file other than the SECRETS.
+    """
     output = init(tmp_path / "first", *INIT_FLAGS)
     folder = (tmp_path / "first").rename(tmp_path / "standby")
     setup = setup_from(folder)
@@ -69,7 +73,10 @@ def test_the_files_that_init_says_to_keep_off_site_suffice_to_access_the_backups
 
 
 def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names(tmp_path):
-    """The operator has followed the guide to add users and signed tokens."""
+    """The test runs the guide's commands that add an etcd user, add signed tokens and archive.
+
+    It then deletes the folder, and unpacks the archive in its place.
+    """
 
     def below_tmp_path(text):
         text = text.replace("/etc/", f"{tmp_path}/etc/").replace("-C / ", f"-C {tmp_path} ")
@@ -141,6 +148,7 @@ def test_the_default_reseed_policy_does_not_replace_a_flag_or_conflict_with_a_ne
 
 @pytest.mark.parametrize("server", ["mesos", "zk"])
 def test_proxies_get_the_ca_of_a_server_but_not_the_schedulers_certificate(tmp_path, server):
+    """The first `init` only supplies certificate files for the second one's flags."""
     issued, folder = tmp_path / "issued", tmp_path / "shop"
     init(issued, *INIT_FLAGS)
     files = {"ca": "ca.crt", "cert": "proxy.crt", "key": "proxy.key"}
@@ -216,12 +224,20 @@ def test_init_adds_no_credentials_to_an_explicitly_given_zookeeper_path(tmp_path
     [((), (4096, 512)), (("-volume-size=8GB",), (8192, 512)), (("-volume-size=0",), (0, 4096))],
 )
 def test_init_enables_persistent_volumes_if_a_mesos_role_is_given(tmp_path, flags, sizes):
+    """`sizes` are the volume size and the sandbox's disk limit in MiB.
+
+    The sandbox needs less disk if the data is on a volume.
+    """
     init(tmp_path, *INIT_FLAGS, "-mesos-role=etcd", *flags)
     config = setup_from(tmp_path).config
     assert (config.volume_size, config.sandbox_disk_limit) == sizes
 
 
 def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path):
+    """The values need quoting in YAML.
+
+    If the file has them all, repeating the flags is a no-op.
+    """
     flags = (
         *("-cluster-name=010", "-framework-name=null", "-mesos-role=*", "-admin-tls=false"),
         *("-constraints=rack:LIKE:[a-c] #.*", "-constraints=@zone:UNIQUE", "-auto-defrag"),
@@ -237,6 +253,11 @@ def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path
 
 
 def test_init_reuses_an_existing_ca_and_secrets(tmp_path):
+    """The second `init` copies the given files, so they still work after `old` is deleted.
+
+    It adds a backup key of its own before the given one.  Proxies get none of the scheduler's
+    credentials.
+    """
     old, new = tmp_path / "old", tmp_path / "new"
     init(old, *INIT_FLAGS)
     earlier = setup_from(old)
@@ -268,11 +289,18 @@ def test_systemd_accepts_the_units(tmp_path):
     verified = execute("systemd-analyze", "verify", *units, *folder.glob("*.socket"))
     assert verified.returncode == 0, verified.stderr
     assert "etcd-mesos-" not in verified.stderr
+    # This is the scheduler's unit, in which % and $ must be doubled.
     assert command_of(units[1])[1] == f"-config={tmp_path}/100%% $$mine/scheduler.yaml"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can prepare files for another user")
 def test_the_service_user_can_read_the_secrets_and_write_backups_and_scheduler_state():
+    """`init` first refuses, because the user nobody cannot enter `root`, whose mode is 0700.
+
+    After that is fixed, that user can read the secrets and write its data, but cannot change the
+    folder.  The user daemon can neither read the CA's key nor run `init` there.
+    """
+
     def succeeds(user, script):
         return subprocess.call(["sh", "-ec", script], user=user, extra_groups=[]) == 0
 
@@ -307,6 +335,11 @@ def test_the_service_user_can_read_the_secrets_and_write_backups_and_scheduler_s
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 def test_root_checks_with_the_permissions_of_the_secrets_owner():
+    """The user nobody owns the secrets, but root owns the backup folder.
+
+    The check runs as that user and fails, as the scheduler would.  It runs as root only if that
+    user cannot run the program.
+    """
     with tempfile.TemporaryDirectory(dir="/tmp") as root:
         os.chmod(root, 0o711)  # noqa: S103
         program = shutil.copy(CTL, root)

@@ -89,6 +89,11 @@ DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
     ],
 )
 def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_agents(case, cause):
+    """`check_room` places 3 members on 3 equal agents, and `case` changes one thing.
+
+    Each agent has 4 CPUs, 6000 MiB of disk, ports 1 to 9 and the attribute level=2.  A member needs
+    1 CPU and 2 ports.  `reserved_for` adds 4 CPUs for a role, and makes a member need 8.
+    """
     with pytest.raises(NoRoom, match=cause) as raised:
         check_room(**case)
     assert raised.value.remedy
@@ -105,9 +110,18 @@ def test_the_check_gives_a_cause_and_a_remedy_if_the_members_do_not_fit_on_the_a
     ],
 )
 def test_resources_that_mesos_would_offer_count_as_room_for_members(case):
+    """`check_room` places 3 members of role etcd on 3 equal agents, and `case` changes one thing.
+
+    Each agent has 4 CPUs, ports 1 to 9 and the attribute level=2.  A member needs 2 ports.
+    `reserved_for` adds 4 CPUs for a role, and makes a member need 8.
+    """
     assert check_room(**case).startswith("room for 3 of 3")
 
 
 def test_the_check_warns_of_a_role_quota_that_a_single_offer_would_use_up(caplog):
+    """Three members need 1 CPU each, but an offer has all 4 CPUs of its agent.
+
+    The scheduler holds two whole offers and needs 1 more CPU, so the quota must be 9.
+    """
     check_room(quota={"cpus": 3})
     assert "raise it by 6" in caplog.text

@@ -33,12 +33,16 @@ def update_units(folder):
 def test_systemd_units_have_the_expected_restart_and_reload_settings(tmp_path, daemon):
     init(tmp_path, *FLAGS)
     settings = directives(unit(tmp_path, daemon))
+    # With OOMPolicy=continue, the daemon survives if the kernel kills one of its children.
     assert (settings["Type"], settings["OOMPolicy"]) == ("notify", "continue")
     assert (settings["Restart"], settings["StartLimitIntervalSec"]) == ("on-failure", "0")
     assert (
+        # systemd before 230 knows the setting only under this name.
         "\nStartLimitInterval=0\n" in unit(tmp_path, daemon).read_text().partition("[Service]")[2]
     )
+    # The bundled Python runs from the cache folder.
     assert settings["ExecPaths"] == f"-/var/cache/{settings['CacheDirectory']}"
+    # Run the unit's ExecReload command against a shell that reports SIGHUP.
     script = f"trap 'echo reloaded' HUP; export MAINPID=$$; {settings['ExecReload']}; true"
     assert execute("sh", "-c", script).stdout == "reloaded\n"
 
@@ -60,6 +64,11 @@ def test_systemd_analyze_security_rates_the_generated_units_as_ok(tmp_path):
     ],
 )
 def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, protections):
+    """ProtectHome would hide /home, and ProtectSystem would make /etc read-only.
+
+    The unit omits the protection that covers its folder.  `units` then generates the same files as
+    `init`.
+    """
     init(tmp_path, *FLAGS, flag)
     settings = directives(unit(tmp_path))
     assert settings["RequiresMountsFor"] == mount
@@ -71,6 +80,8 @@ def test_the_schedulers_folders_are_mounted_and_writable(tmp_path, flag, mount, 
 
 
 def test_the_proxy_restarts_quickly_behind_a_socket_that_stops_with_it(tmp_path):
+    """Only the service wants the socket, so systemd closes the port when the proxy is stopped."""
+    # The output of `init` ends its list of the proxy's files with the socket unit.
     assert f"{socket_unit(tmp_path).name}.\nRenew" in init(tmp_path, *FLAGS)
     service, socket = directives(unit(tmp_path, "proxy")), directives(socket_unit(tmp_path))
     assert (service["Wants"], service["RestartSec"]) == (socket_unit(tmp_path).name, "500ms")
@@ -80,6 +91,11 @@ def test_the_proxy_restarts_quickly_behind_a_socket_that_stops_with_it(tmp_path)
 
 
 def test_the_socket_unit_follows_the_config_and_units_prints_the_commands(tmp_path, capsys):
+    """Each call rewrites proxy.yaml, and updates the units that the previous call left.
+
+    It returns the suggested systemctl commands.  Only the front tcp has a socket unit.
+    """
+
     def commands_after(settings):
         (tmp_path / "proxy.yaml").write_text(f"cluster-name: shop\n{settings}")
         update_units(tmp_path)
@@ -104,6 +120,7 @@ def test_the_socket_unit_follows_the_config_and_units_prints_the_commands(tmp_pa
 
 
 def test_updating_a_systemd_unit_keeps_its_user(tmp_path):
+    """The old unit is saved once as *.old, and the new one names the target of the backup link."""
     init(tmp_path, *FLAGS)
     config = tmp_path / "scheduler.yaml"
     config.write_text(config.read_text().replace("s3://backups/etcd", f"file://{tmp_path}/link"))

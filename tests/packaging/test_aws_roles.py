@@ -48,6 +48,11 @@ def list_backups(home, profile, ca_variable):
     ],
 )
 def test_requests_are_signed_with_the_roles_key(tmp_path, profile, action, ca_variable):
+    """`backup list` runs with an AWS profile that assumes ROLE, against a local STS and S3.
+
+    `ca_variable` names the variable that makes it trust STS.  ROLE_KEY is the key that STS hands
+    out.
+    """
     result, aws = list_backups(tmp_path, profile, ca_variable)
     assert "found no backups of cluster demo" in result.stderr
     assert [(call["Action"], call["RoleArn"]) for call in aws.sts_calls] == [(action, ROLE)]
@@ -59,6 +64,10 @@ def test_requests_are_signed_with_the_roles_key(tmp_path, profile, action, ca_va
     [(WEB_IDENTITY, "SSLError"), (f"{WEB_IDENTITY}.missing", "FileNotFoundError")],
 )
 def test_an_untrusted_sts_or_a_missing_token_is_reported_in_one_line(tmp_path, profile, error):
+    """No variable names the CA of the local STS.
+
+    The second profile's token file does not exist.
+    """
     result, aws = list_backups(tmp_path, profile, ca_variable="")
     [line] = result.stderr.splitlines()
     assert f"no S3 credentials ({error})" in line

@@ -106,6 +106,10 @@ def on_an_empty_machine(installed):
 
 
 def test_a_new_installation_suggests_ctl_init_and_sets_the_proxy_to_tcp_mode(on_an_empty_machine):
+    """`script NAME` runs one of the package's maintainer scripts.
+
+    A failed `grep` fails the test.
+    """
     assert "etcd-mesos-ctl init /etc/etcd-mesos/" in on_an_empty_machine("""
         script postinst configure
         grep -qx ETCD_MESOS_FRONT=tcp /etc/default/etcd-mesos
@@ -120,6 +124,10 @@ def test_a_new_installation_starts_a_socket_with_the_proxy(on_an_empty_machine, 
 
 
 def test_an_upgrade_keeps_the_settings_and_ctl_uses_them(on_an_empty_machine):
+    """`script NAME` runs one of the package's maintainer scripts, and systemctl only echoes.
+
+    No scheduler runs, so the error of `status` shows which address it has read.
+    """
     output = on_an_empty_machine("""
         mkdir /etc/default
         printf 'ETCD_MESOS_%s\\n' MASTER=127.0.0.1:1 ADDRESS=127.0.0.7 >/etc/default/etcd-mesos
@@ -132,6 +140,11 @@ def test_an_upgrade_keeps_the_settings_and_ctl_uses_them(on_an_empty_machine):
 
 
 def test_a_purge_stops_only_the_packages_daemons_and_keeps_the_keys(on_an_empty_machine):
+    """The fake systemctl lists three units: proxy, scheduler-shop and proxy-pip.
+
+    The last one runs a program in /opt, so it is not the package's.  `script NAME` runs a
+    maintainer script.
+    """
     output = on_an_empty_machine("""
         script postinst configure
         touch /etc/etcd-mesos/backup.key

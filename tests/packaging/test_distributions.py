@@ -195,9 +195,10 @@ def private_mount(folder: Path) -> Iterator[tuple[str, ...]]:
 def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access(
     dist: Path, tmp_path: Path, kind: str, protobuf: str
 ) -> None:
-    """pip installs the locked dependencies.
+    """pip installs the locked dependencies into a mount that only the operator's commands see.
 
-    Applications share protobuf with the package, so the oldest protobuf is tried too.
+    `follow_the_readme` starts a cluster with the README's commands and verifies it.  Applications
+    share protobuf with the package, so the oldest protobuf is tried too.
     """
     environment = tmp_path / "environment"
     environment.mkdir()
@@ -216,6 +217,7 @@ def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access
             constraints,
         ]
         subprocess.run([*namespace_prefix, *pip, next(dist.glob(kind))], cwd="/", check=True)
+        # Outside the mount namespace, where the agents run, the folder is empty.
         assert list(environment.iterdir()) == []
         with real_mesos.mesos(tmp_path / "mesos", agents=3) as mesos:
             follow_the_readme(tmp_path, mesos, namespace_prefix, environment / "bin")

@@ -88,6 +88,7 @@ def test_each_executable_runs_on_a_bare_host_and_leaves_no_files(name: str, tmp_
 
 @pytest.mark.parametrize("name", NAMES)
 def test_each_executable_prints_its_version(name: str, tmp_path: Path) -> None:
+    """The executor has only the release series, so that a new commit does not force a rollout."""
     expected = SERIES if name == "etcd-mesos-executor" else __version__
     result = run_with_minimal_env(executable(name), "-version", home=tmp_path)
     assert (result.returncode, result.stdout) == (0, f"{name} {expected}\n")
@@ -125,7 +126,10 @@ def test_the_executor_is_small_and_has_no_native_modules() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_startup_compiles_no_etcdmesos_module(name: str, tmp_path: Path) -> None:
-    """An installed Python already has bytecode for its own modules."""
+    """The script runs the executable with --help, and prints each module that Python compiles.
+
+    It lists only etcdmesos modules, because an installed Python has bytecode for its own.
+    """
     command = (sys.executable, "-IS", "-c", LIST_COMPILED_MODULES, executable(name))
     result = run_with_minimal_env(*command, home=tmp_path)
     assert result.returncode == 0, result.stderr
@@ -134,7 +138,7 @@ def test_startup_compiles_no_etcdmesos_module(name: str, tmp_path: Path) -> None
 
 
 def test_the_scheduler_executable_stores_large_compiled_modules_uncompressed() -> None:
-    """A module with prepared code has no compressed .pyc file."""
+    """Unpacking would slow the start, so only the source of these modules is compressed."""
     with zipfile.ZipFile(executable("etcd-mesos-scheduler")) as archive:
         compressed = {file.filename for file in archive.infolist() if file.compress_type}
     assert [name for name in compressed if name.endswith(".so")] == []
@@ -144,7 +148,7 @@ def test_the_scheduler_executable_stores_large_compiled_modules_uncompressed() -
 
 
 def test_a_traceback_shows_the_source(tmp_path: Path) -> None:
-    """This holds for precompiled modules too."""
+    """The script raises an error inside a precompiled module of the archive."""
     path = executable("etcd-mesos-executor")
     result = run_with_minimal_env(sys.executable, "-IS", "-c", PRINT_TRACEBACK, path, home=tmp_path)
     assert re.search(
@@ -292,7 +296,10 @@ def files_below(folder: Path) -> dict[Path, int]:
     ],
 )
 def test_a_damaged_python_is_unpacked_again(damage, pattern, no_python_path, tmp_path):
-    """A power cut or a job that deletes old files can cause such damage."""
+    """A power cut or a job that deletes old files can damage the unpacked Python in the cache.
+
+    `pattern` selects the files to damage.  "files" is the list of all unpacked files.
+    """
     command, cache = (executable("etcd-mesos-ctl"), "-version"), tmp_path / ".cache"
     version = run_with_minimal_env(*command, home=tmp_path, path=no_python_path).stdout
     intact = files_below(cache)
@@ -337,7 +344,10 @@ def test_the_bundled_python_loads_its_own_copies_of_the_libraries_that_nss_modul
 
 
 def test_a_failed_unpack_leaves_no_partial_python(no_python_path, tmp_path):
-    """A supervisor retries forever, so leftovers would pile up on a full disk."""
+    """The fake tar writes one file and fails.
+
+    A supervisor retries forever, so leftovers would pile up on a full disk.
+    """
     (Path(no_python_path) / "tar").unlink()
     (Path(no_python_path) / "tar").write_text("#!/bin/sh\necho x >$3/lib; exit 2\n")
     (Path(no_python_path) / "tar").chmod(0o755)

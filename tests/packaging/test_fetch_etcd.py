@@ -94,6 +94,7 @@ def cached_versions(tree: Path) -> set[str]:
 
 @needs_keys
 def test_binaries_are_stored_under_their_version(tree: Path, programs: Path) -> None:
+    """The stub of apt offers etcd 3.5.30.  "3.5" is a link to the stored release."""
     stub_debian(programs, offered="3.5.30-2")
     result = fetch(tree, programs, "3.5.30")
     assert result.stdout == f"{tree}/.cache/etcd/3.5.30\n", result.stderr
@@ -106,6 +107,7 @@ def test_binaries_are_stored_under_their_version(tree: Path, programs: Path) -> 
 def test_progress_is_shown_on_a_terminal_and_erased_at_the_end(
     tree: Path, programs: Path, tmp_path: Path
 ) -> None:
+    """The stub of `apt-get update` blocks on `gate` until the progress line has appeared."""
     gate = tmp_path / "gate"
     os.mkfifo(gate)
     stub_debian(programs, offered="3.5.30-2", update=f"read go <{gate}")
@@ -122,7 +124,7 @@ def test_progress_is_shown_on_a_terminal_and_erased_at_the_end(
         gate.write_text("on\n")
     os.close(slave_fd)
     assert process.returncode == 0
-    assert os.read(terminal, 1000).endswith(b"\r\033[K")
+    assert os.read(terminal, 1000).endswith(b"\r\033[K")  # erases the line
     os.close(terminal)
 
 
@@ -152,6 +154,7 @@ def test_a_newer_patch_release_is_substituted_with_a_notice(tree: Path, programs
 def test_the_fetch_fails_if_debian_has_no_usable_version(
     tree: Path, programs: Path, offered: str
 ) -> None:
+    """Debian offers nothing, another minor version, or a release that is too old."""
     stub_debian(programs, offered=offered)
     result = fetch(tree, programs, "--no-substitute", "3.5.30")
     assert result.returncode == 1
@@ -163,6 +166,7 @@ def test_the_fetch_fails_if_debian_has_no_usable_version(
 def test_debian_testing_is_tried_if_unstable_no_longer_has_the_version(
     tree: Path, programs: Path
 ) -> None:
+    """`offered` is what every suite except testing has, including unstable."""
     stub_debian(programs, offered="3.6.2-1", testing="3.5.30-2")
     result = fetch(tree, programs, "--no-substitute", "3.5.30")
     assert result.stdout == f"{tree}/.cache/etcd/3.5.30\n", result.stderr
@@ -174,7 +178,11 @@ def test_debian_testing_is_tried_if_unstable_no_longer_has_the_version(
 def test_a_missing_version_is_substituted_by_one_from_a_stable_debian_release(
     tree, programs, tmp_path, trixie, used
 ) -> None:
-    """The substitute is fetched once, and reported and used until the requested one is stored."""
+    """The substitute comes from trixie, unless that has 3.5.2, which can lose writes.
+
+    The second run has no programs on its PATH, so it must use the cache.  The substitute is
+    reported and used until the requested version is stored.
+    """
     stub_debian(programs, offered="3.6.2-1", trixie=trixie, bookworm="3.4.23-4")
     for path in (programs, tmp_path / "no programs at all"):
         result = fetch(tree, path, "3.5.30")
@@ -214,6 +222,7 @@ def test_without_debian_the_etcd_on_the_path_is_used(tree: Path, programs: Path)
     ],
 )
 def test_an_unusable_etcd_on_the_path_is_ignored(tree, programs, version, reason) -> None:
+    """The PATH has no apt and no etcdutl, which etcd 3.5 and newer need."""
     for name in ("etcd", "etcdctl"):
         write_stub(programs, name, f"echo {name} Version: {version}")
     result = fetch(tree, programs, "3.4.23")
@@ -224,6 +233,7 @@ def test_an_unusable_etcd_on_the_path_is_ignored(tree, programs, version, reason
 
 @needs_keys
 def test_binaries_that_do_not_run_are_not_kept(tree: Path, programs: Path) -> None:
+    """This stub of dpkg unpacks an etcd that fails as it would with a C library that is too old."""
     stub_debian(programs, offered="3.5.30-2")
     write_stub(
         programs,

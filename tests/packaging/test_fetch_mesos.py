@@ -35,6 +35,7 @@ def skip_reason(result: subprocess.CompletedProcess[str]) -> str:
 
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="needs x86-64, to pose as i686")
 def test_an_unsupported_processor_is_reported_and_nothing_is_fetched(tmp_path: Path) -> None:
+    """`setarch` makes the machine look like i686.  Only the download's lock file is created."""
     setarch = shutil.which("setarch")
     assert setarch is not None
     result = fetch(tmp_path, setarch, "i686")

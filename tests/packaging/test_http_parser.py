@@ -45,6 +45,7 @@ def parser_after(*pieces: bytes) -> HttpParser:
 
 
 def test_a_chunked_stream_is_read_whole() -> None:
+    """STREAM is a complete chunked response of a Mesos master, and EVENTS is its body."""
     parser = parser_after(STREAM)
     assert parser.is_headers_complete()
     assert parser.get_status_code() == 200
@@ -82,7 +83,7 @@ def test_incomplete_headers_yield_no_status_headers_or_body() -> None:
 
 
 def test_body_bytes_are_returned_before_their_chunk_is_complete() -> None:
-    """Mesos may delay the rest of a chunk indefinitely."""
+    """Mesos may delay the rest of a chunk indefinitely.  Here 10 of 0x17 bytes have arrived."""
     head, _, _ = STREAM.partition(b"17\r\n")
     parser = parser_after(head, b"17\r\n" + EVENTS[:10])
     assert parser.recv_body() == EVENTS[:10]
@@ -109,7 +110,7 @@ def test_an_error_response_with_an_unchunked_body_is_parsed() -> None:
 def test_a_body_without_length_ends_with_the_connection() -> None:
     parser = parser_after(b"HTTP/1.1 503 Service Unavailable\r\n\r\nNo leader")
     assert not parser.is_message_complete()
-    assert parser.execute(b"", 0) == 0
+    assert parser.execute(b"", 0) == 0  # the connection is closed
     assert parser.recv_body() == b"No leader"
     assert parser.is_message_complete()
 
@@ -161,12 +162,14 @@ def test_malformed_input_sets_an_errno_and_raises_no_exception(malformed: bytes)
 
 @pytest.mark.parametrize("truncated", [STREAM[:10], STREAM[:-5], REFUSAL[:-1]])
 def test_a_truncated_response_is_a_parse_error(truncated: bytes) -> None:
+    """An empty input means that the connection is closed.  Any result but 0 is then an error."""
     parser = parser_after(truncated)
     assert parser.execute(b"", 0) != 0
     assert parser.get_errno() == ParseErrno.UNEXPECTED_END
 
 
 def test_body_bytes_before_a_malformed_chunk_are_still_returned() -> None:
+    """`head` is the header of a chunked response, and "zz" is not a valid chunk size."""
     head, _, _ = STREAM.partition(b"17\r\n")
     parser = HttpParser()
     broken = head + b"2\r\nok\r\nzz\r\n"
@@ -175,7 +178,10 @@ def test_body_bytes_before_a_malformed_chunk_are_still_returned() -> None:
 
 
 def test_the_parser_lacks_the_attributes_of_the_pure_python_parser() -> None:
-    """pymesos tells the two apart by these names and would import a module that we lack."""
+    """pymesos uses these names to tell http_parser's pure Python parser from the compiled one.
+
+    With them, it would import a module that this replacement lacks.
+    """
     assert not hasattr(HttpParser(), "errno")
     assert not hasattr(HttpParser(), "errstr")
 
@@ -257,6 +263,7 @@ def test_pymesos_reads_an_event_stream_with_this_parser() -> None:
     for event in events:
         text = json.dumps(event).encode()
         body += b"%d\n%s" % (len(text), text)
+    # Take the header of a chunked response, which has the Mesos-Stream-Id 130ae4e3.
     head, _, _ = STREAM.partition(b"17\r\n")
     recorder = read_by_pymesos(head + b"%x\r\n%s\r\n0\r\n\r\n" % (len(body), body))
     assert recorder.events == events
@@ -264,6 +271,7 @@ def test_pymesos_reads_an_event_stream_with_this_parser() -> None:
 
 
 def test_pymesos_follows_a_redirect_with_this_parser() -> None:
+    """REDIRECT is a 307 response whose Location is the master at 10.0.0.2:5050."""
     assert read_by_pymesos(REDIRECT).new_master == "10.0.0.2:5050"
 
 

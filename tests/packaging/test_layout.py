@@ -32,7 +32,7 @@ def test_lock_files_have_hashes_and_no_urls() -> None:
 
 
 def test_the_lock_file_has_every_declared_dependency() -> None:
-    """`make lock` was run after the last change of a dependency."""
+    """`make lock` must run after each change of a dependency.  http-parser comes from compat/."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     declared = [
         *project["project"]["dependencies"],

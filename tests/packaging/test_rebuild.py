@@ -91,6 +91,10 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> BuildTree:
 
 
 def test_an_upgraded_c_library_is_bundled(tree: BuildTree) -> None:
+    """The build uses the tree's own copy of zlib, in which the test replaces one message.
+
+    The file's size and modification time stay the same, so make cannot rely on them.
+    """
     copy = tree.root / "lib" / "libz.so.1"
     if not copy.exists() or copy.read_bytes()[64:50_000] not in tree.executable_bytes():
         pytest.skip("this Python does not use the system's zlib")
@@ -105,6 +109,7 @@ def test_an_upgraded_c_library_is_bundled(tree: BuildTree) -> None:
     ids=["standard library", "package", "source"],
 )
 def test_an_upgraded_module_is_bundled(tree: BuildTree, name: Path) -> None:
+    """`upgrade` changes the file's content, but keeps its size and modification time."""
     before = hash(tree.executable_bytes())
     tree.upgrade(name, b"version one", b"version two")
     tree.make()

@@ -56,6 +56,7 @@ def clone(tmp_path):
 
 
 def test_the_version_rises_regardless_of_commit_times(clone):
+    """The second new commit is an hour older than its parent.  The last one is a merge."""
     versions = [Version("0.1.0"), version_of(clone)]
     git(clone, "switch", "--create", "side")
     git(clone, "commit", "--allow-empty", "--message=On a branch")
@@ -66,10 +67,12 @@ def test_the_version_rises_regardless_of_commit_times(clone):
     git(clone, "merge", "side", "--message=Merge")
     versions.append(version_of(clone))
     assert versions == sorted(set(versions))
+    # git ignores the version file that the build writes.
     assert git(clone, "status", "--porcelain") == ""
 
 
 def test_the_version_of_a_git_archive_or_shallow_clone_includes_the_commit_hash(clone, tmp_path):
+    """Neither has the history to count commits, so the version has the commit's time and hash."""
     expected = Version(f"{SERIES}.0+{TIME}.g{git(clone, 'rev-parse', '--short', 'HEAD')}")
     git(clone, "archive", f"--output={tmp_path}/archive.zip", "HEAD")
     shutil.unpack_archive(tmp_path / "archive.zip", tmp_path / "archive")
@@ -79,6 +82,7 @@ def test_the_version_of_a_git_archive_or_shallow_clone_includes_the_commit_hash(
 
 
 def test_the_version_is_unknown_when_vendored_or_without_git(clone):
+    """Sources in a subfolder must not use the enclosing repository.  An empty PATH hides git."""
     unknown = Version(f"{SERIES}.0+unknown")
     assert version_of(copy_sources(clone / "vendored")) == unknown
     assert version_of(clone) != unknown

@@ -92,7 +92,7 @@ def test_a_timed_out_test_is_retried_at_the_end_and_listed_as_flaky_if_it_passes
 
 @pytest.mark.parametrize(("count", "status"), [(3, 0), (4, 1)])
 def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
-    """Each of them has another kind of timeout."""
+    """Each generated test times out only in its first run, and each in another way."""
     kinds = [
         fails_once("whole", "time.sleep(60)", "real\n@pytest.mark.timeout(5, func_only=True)"),
         fails_once("process", "subprocess.run(['sleep', '60'], timeout=0.01)"),
@@ -106,7 +106,11 @@ def test_more_than_three_flaky_tests_fail_the_run(tmp_path, count, status):
 
 
 def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
-    """A failed assertion is not retried even if its clean-up times out."""
+    """Each generated test fails only in its first run, so a retry would make it pass.
+
+    "pure" times out but lacks the mark `real`.  A failed assertion is not retried even if its
+    clean-up times out.
+    """
     tests = (
         fails_once("assertion", "assert 1 == 2")
         + fails_once("fail", "pytest.fail('wrong')")
@@ -123,7 +127,7 @@ def test_only_tests_marked_real_are_retried_and_only_after_a_timeout(tmp_path):
 
 
 def test_a_test_that_times_out_again_on_retry_fails_the_run(tmp_path):
-    """Both failures are shown."""
+    """Both failures are shown.  `first_run` is True only in the test's first run."""
     test = "@pytest.mark.real\ndef test_it():\n    raise TimedOut(f'first: {first_run(\"it\")}')\n"
     result = run_pytest(tmp_path, {"test_it.py": test}, "-n", "1")
     assert result.returncode == 1
@@ -142,6 +146,7 @@ def test_a_timed_out_test_is_not_retried_if_pytest_stops_at_the_first_failure(tm
 
 
 def test_all_tests_that_generate_load_run_on_the_same_pytest_worker(tmp_path):
+    """Six files import the load module, and each test records the ID of its worker."""
     tests = """
 import tests.end_to_end.load
 
@@ -156,7 +161,10 @@ def test_it(worker_id):
 
 @pytest.mark.parametrize(("workers", "with_clusters"), [(3, 2), (4, 3)])
 def test_end_to_end_tests_run_on_only_some_of_the_pytest_workers(tmp_path, workers, with_clusters):
-    """Half of them, rounded up, and three quarters once no other test is left."""
+    """Half of the workers, rounded up, run them, and three quarters once no other test is left.
+
+    Each of the eight end-to-end tests records the ID of its worker.
+    """
     test = """
 @pytest.mark.parametrize("number", range(8))
 def test_it(number, worker_id):
@@ -173,10 +181,12 @@ def test_it(number, worker_id):
     [(1, 8 * GIB, 2), (2, 8 * GIB, 4), (8, 4 * GIB, 4), (64, 256 * GIB, 15), (1, GIB // 2, 1)],
 )
 def test_the_number_of_pytest_workers_depends_on_cores_and_memory(cores, memory, workers):
+    """There are two workers per core, but at most one per GiB and 15 in all, and at least one."""
     assert parallel.workers_for(cores, memory) == workers
 
 
 def test_cgroup_limits_reduce_the_usable_cores_and_memory(tmp_path):
+    """`machine` returns (cores, bytes of memory).  Half a core counts as one."""
     unlimited = parallel.machine(tmp_path)
     (tmp_path / "cpu.max").write_text("max 100000\n")
     (tmp_path / "memory.max").write_text("max\n")
@@ -200,6 +210,12 @@ def test_cgroup_limits_reduce_the_usable_cores_and_memory(tmp_path):
     ],
 )
 def test_the_suite_flag_applies_unless_tests_are_selected_explicitly(tmp_path, flags, expected):
+    """Each generated test records its name when it runs.
+
+    End-to-end tests are in the slow tier, unless they are marked `ci` or are in test_lifecycle.py,
+    which is in the core tier.  Only the core suite ends with a note on the tests that it has left
+    out.
+    """
     files = {
         "end_to_end/test_feature.py": "def test_it(): first_run('cluster')"
         + fails_once("sample", "pass", "ci"),
@@ -225,7 +241,7 @@ def test_no_suite_includes_the_tests_in_the_apps_folder(tmp_path, flags):
 
 @pytest.mark.ci
 def test_the_tiers_name_existing_tests():
-    """Otherwise a renamed test would leave CI unnoticed."""
+    """Each pattern is FILES or FILES::TEST.  A renamed test would otherwise leave CI unnoticed."""
     for pattern in suites.CORE + suites.CLUSTERS_IN_CI:
         files, _, name = pattern.partition("::")
         texts = (path.read_text() for path in TESTS.glob(files) if path.suffix == ".py")
@@ -251,6 +267,7 @@ def pytest_runtest_logfinish(nodeid):
 
 
 def test_the_summary_lists_a_test_whose_child_process_used_much_cpu_time(tmp_path):
+    """The summary lists the tests that have used at least 2 s of CPU time."""
     tests = """
 import sys
 

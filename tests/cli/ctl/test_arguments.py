@@ -119,15 +119,24 @@ def run_ctl(stage, line, *flags):
 
 @pytest.mark.parametrize("line", REQUESTS)
 def test_a_command_sends_one_request_with_exactly_its_arguments(line):
-    """The cluster has no members yet, so the scheduler refuses whatever would take time."""
+    """REQUESTS maps each command line to its request type and its non-default fields.
+
+    The cluster has no members yet, so the scheduler refuses whatever would take time.
+    """
     event_type, fields = REQUESTS[line]
     with cluster_after("given connected") as stage, suppress(Refused):
         run_ctl(stage, line)
+    # The command sends alice's token, and this is the scheduler's first request.
     assert stage.requests == [event_type(number=1, by="alice", **fields)]
 
 
 @pytest.mark.parametrize("line", KEY_RESTORES)
 def test_a_key_restore_reports_its_arguments_and_its_result(line):
+    """The command tells the scheduler before and after it writes to etcd, here a stub server.
+
+    KEY_RESTORES maps each command line to the fields that both requests must have.  Each line has
+    -without-backup, and puts back one key from a stored backup of cluster shop.
+    """
     with closing(ScriptedMaster()) as etcd, cluster_after(BACKED_UP) as stage:
         # This response is both an empty range and a successful transaction.
         response = b'{"header": {"revision": "9"}, "succeeded": true}'
@@ -148,6 +157,10 @@ def test_a_key_restore_reports_its_arguments_and_its_result(line):
 
 @pytest.mark.parametrize("line", DRY_RUNS)
 def test_a_dry_run_uses_its_arguments_and_requests_nothing(line, capsys):
+    """DRY_RUNS has a cluster state for each command line, and a pattern for the output.
+
+    The pattern depends on the line's arguments, such as the name of a member.
+    """
     story, pattern = DRY_RUNS[line]
     with cluster_after(story) as stage, suppress(Refused):
         run_ctl(stage, line)
@@ -157,6 +170,11 @@ def test_a_dry_run_uses_its_arguments_and_requests_nothing(line, capsys):
 
 @pytest.mark.parametrize("line", WAITS)
 def test_wait_does_not_return_while_the_operation_is_in_progress(line, monkeypatch):
+    """WAITS has a cluster state in which each command is accepted but does not finish.
+
+    A waiting command sleeps between polls, so the interrupt shows that it did not return.
+    """
+
     def press_ctrl_c(_seconds):
         raise KeyboardInterrupt
 
@@ -169,6 +187,10 @@ def test_wait_does_not_return_while_the_operation_is_in_progress(line, monkeypat
 
 @pytest.mark.parametrize("line", QUERIES)
 def test_logs_asks_for_the_named_member_and_task(line):
+    """QUERIES maps each command line to the URL that it must request.
+
+    The test scheduler has no log reader, so it records the URL and then refuses.
+    """
     with (
         cluster_after("given connected") as stage,
         pytest.raises(Refused, match="does not serve logs"),
@@ -178,6 +200,11 @@ def test_logs_asks_for_the_named_member_and_task(line):
 
 
 def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
+    """A new flag or positional argument needs a command line in one of this file's tables.
+
+    The exceptions are -yes, the flags for access to etcd and backups, and the arguments in
+    HANDLED_BY_CTL, on which the program acts itself.
+    """
     lines = list(map(shlex.split, (*REQUESTS, *KEY_RESTORES, *DRY_RUNS, *WAITS, *QUERIES)))
     never_sent = {"-yes", *(f"-{flag.name}" for flag in ACCESS_FLAGS)}
     for command in (command for command in ctl.COMMANDS if not command.offline):
@@ -190,6 +217,10 @@ def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
 
 
 def test_every_field_of_every_request_has_a_case():
+    """A new field of an operator's request must be set by one of the tested command lines.
+
+    REQUESTS and KEY_RESTORES map those lines to the fields that they set.
+    """
     tested = {e.RestoreKeysAsked: {"without_backup", "result"}.union(*KEY_RESTORES.values())}
     tested |= {  # in test_configuration.py
         e.ApplyConfigAsked: {"settings", "version"},

@@ -57,6 +57,11 @@ checked 7200""",
 def test_backup_list_shows_each_backups_age_and_reason_with_or_without_a_scheduler(
     reason, tmp_path, capsys
 ):
+    """STORIES maps each REASON to events that make the scheduler take a backup for that reason.
+
+    The test dates that backup 5.5 hours back, and lists it first through the scheduler and then
+    directly from the target's folder.
+    """
     with cluster_after(f"{STORIES[reason]}\n{TAKE_BACKUP}") as cluster:
         backup = evolve(cluster.model.backups.last, taken_at=time.time() - 5.5 * 3600)
         cluster.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=(backup,))))
@@ -71,7 +76,10 @@ def test_backup_list_shows_each_backups_age_and_reason_with_or_without_a_schedul
 
 
 def test_a_pre_restore_backup_from_an_older_release_is_still_labelled_as_such():
+    """Older releases stored no reason, so the scheduler derives it from its record of restores."""
     stage = Stage()
+    # The target lists two backups without a reason: the one that was taken just before the restore
+    # (age 0), and the restored one (age 7200 s).
     stage.play(f"{RESTORED}\ncatalogue 0 7200")
     listed = v1.backups(stage.model, stage.now)["backups"]
     assert [(backup["reason"], backup["undo"]) for backup in listed] == [
@@ -88,6 +96,10 @@ def test_a_backup_manifest_without_the_reason_field_can_be_decoded():
 
 
 def test_after_repeated_restores_status_names_the_backup_taken_before_the_first_one():
+    """The same backup is restored three times, and the scheduler takes an undo backup each time.
+
+    Only the first one, UNDO_BACKUP, has the data from before all three restores.
+    """
     stage = Stage()
     stage.play(RESTORED)
     (first,) = stage.model.record.restores
@@ -106,6 +118,11 @@ def test_after_repeated_restores_status_names_the_backup_taken_before_the_first_
 def test_a_rollout_first_takes_a_backup_unless_a_recent_one_exists_as_documented(
     age, takes_backup, capsys
 ):
+    """The members run with outdated options, and the newest backup is `age` seconds old.
+
+    The rollout starts either a backup or the update of a member, but not both.  The help and the
+    guide must state the same age limit.
+    """
     stage = Stage()
     stage.play(f"""\
 {OUTDATED_MEMBERS}
@@ -113,6 +130,7 @@ backup-now
 {TAKE_BACKUP}
 tick {age}
 rollout start""")
+    # A backup is in progress.
     assert (stage.model.backups.run is not None) == takes_backup
     assert (
         any(member.restart_reason or member.replace_reason for member in stage.model.record.members)

@@ -51,7 +51,11 @@ def peer_certificate(certificate: Path, authority: Path):
 
 
 def test_a_client_certificate_is_signed_by_the_ca_and_has_no_common_name(folder) -> None:
-    """etcd would treat a common name as a user name."""
+    """etcd would treat a common name as a user name.
+
+    `folder` has the files of `ca init` and `client-cert shop`.  `peer_certificate` verifies the
+    certificate in a TLS handshake.
+    """
     subject = peer_certificate(folder / "shop.crt", folder / "ca.crt")["subject"]
     assert subject == ((("organizationalUnitName", "shop"),),)
 
@@ -115,7 +119,7 @@ def _expiry_of(pem: str) -> str:
 
 
 def test_the_ca_refuses_to_sign_anything_but_a_public_key(folder) -> None:
-    """An executor could send anything."""
+    """An executor sends its public key for signing, but a faulty one could send any bytes."""
     authority = Authority.read(f"{folder}/ca.crt", f"{folder}/ca.key")
     for not_a_public_key in (
         b"",
@@ -144,7 +148,7 @@ def test_a_failed_ca_init_can_be_retried(tmp_path) -> None:
 
 @pytest.mark.parametrize("command", [["ca", "init"], ["client-cert", "shop"]])
 def test_a_validity_of_zero_is_refused(command, tmp_path) -> None:
-    """For other flags, 0 means no limit."""
+    """For other flags 0 means no limit, but here the certificate would expire at once."""
     with pytest.raises(BadUsage, match="-valid-for must be more than 0"):
         ctl.run([*command, "-valid-for=0", f"-ca-cert-file={tmp_path}/ca.crt"], {})
     assert not list(tmp_path.iterdir())

@@ -90,6 +90,10 @@ def error_of(command, *words, **flags):
 
 
 def test_fetch_returns_the_keys_as_of_any_revision_or_time(fetch, first):
+    """The target has the change log of revisions 2 to 12, and `fetch` returns (revision, keys).
+
+    Revision N arrived at `iso_time_of(N)`, so N + 0.5 lies between two revisions.
+    """
     for revision in range(2, 13):
         expected = revision, first.states[revision]
         assert fetch(f"-at={revision}") == expected
@@ -99,10 +103,15 @@ def test_fetch_returns_the_keys_as_of_any_revision_or_time(fetch, first):
             == expected
         )
     assert fetch(f"-at={iso_time_of(7)}")[0] == 7
+    # The log covers the idle time after revision 12, up to this moment.
     assert fetch(f"-at={iso_time_of(20)}")[0] == 12
 
 
 def test_fetching_latest_replays_the_change_log_but_fetching_a_named_backup_does_not(fetch, first):
+    """The target has backups at revisions 2 and 9, and a change log of revisions 2 to 12.
+
+    `fetch` returns (revision, keys).  With -at, a backup's name only selects the cluster's history.
+    """
     assert fetch() == fetch("latest") == fetch("-at=end") == (12, first.states[12])
     assert fetch(first.backup_name(2)) == (2, first.states[2])
     assert fetch(first.backup_name(2), "-at=end") == (12, first.states[12])
@@ -110,6 +119,10 @@ def test_fetching_latest_replays_the_change_log_but_fetching_a_named_backup_does
 
 
 def test_fetching_by_time_prints_the_time_in_utc_and_the_matching_revision(run, tmp_path, first):
+    """The time, given in UTC+1, lies between revisions 7 and 8.
+
+    The backups are at revisions 2 and 9, so the command starts from the one at 2.
+    """
     output = run("backup", "fetch", f"-to={tmp_path}/a", "-at=2023-11-14 23:14:35+01:00")
     assert f"is {iso_time_of(7.5)} (UTC)" in output
     assert f"revision 7 as of {iso_time_of(7.5)}, from backup {first.backup_name(2)}" in output
@@ -119,15 +132,25 @@ def test_fetching_by_time_prints_the_time_in_utc_and_the_matching_revision(run, 
 def test_fetch_refuses_a_time_outside_the_change_log_and_shows_the_restorable_range(
     fetch, tmp_path, moment
 ):
+    """The change log has revisions 2 to 12, and ends at `iso_time_of(20)`, which is in 2023.
+
+    The first moment is before the log, and the others are after it.
+    """
     assert f"{iso_time_of(2.5)} to {iso_time_of(20)} (revisions 2 to 12)" in error_of(
         fetch, "-at", moment
     )
+    # The failed fetch has left no file next to the backup target's folder.
     assert [path.name for path in tmp_path.iterdir()] == ["target"]
 
 
 def test_fetching_by_time_picks_the_right_cluster_if_two_have_the_same_revisions(
     fetch, backup_folder, histories
 ):
+    """The first cluster has revisions 2 to 12, and a later one repeats revisions 2 to 4.
+
+    Revision N arrived at `iso_time_of(N)` in the first, and at `iso_time_of(100 + N)` in the
+    second.  A revision number alone selects the newest cluster that has it.
+    """
     first, second = histories
     backup_folder.add_backup(second, 2, (2, 4))
     assert (
@@ -138,19 +161,25 @@ def test_fetching_by_time_picks_the_right_cluster_if_two_have_the_same_revisions
     assert fetch(f"-at={iso_time_of(103)}") == fetch("-at=3") == (3, second.states[3])
     assert fetch("-at=11") == (11, first.states[11])
     assert fetch() == (4, second.states[4])
+    # This time lies between the two clusters' logs.
     assert "cannot be restored" in error_of(fetch, f"-at={iso_time_of(50)}")
 
 
 def test_change_logs_of_two_frameworks_in_one_backup_folder_are_not_mixed(
     fetch, run, backup_folder, histories
 ):
+    """The folder has the backups of framework production (revisions 2 to 12) and of staging.
+
+    A command must select one of them, by -framework-name or by a backup's name.
+    """
     first, staging = histories[0], evolve(histories[1], framework="staging")
-    backup_folder.add_backup(staging, 2, (2, 4))
+    backup_folder.add_backup(staging, 2, (2, 4))  # a backup at 2, and a log up to 4
     error = error_of(fetch)
     assert f"{first.backup_name(9)} (framework production, not ended, revision 12" in error
     assert f"{staging.backup_name(2)} (framework staging, not ended, revision 4" in error
     assert fetch("-framework-name=production", "-at=3") == (3, first.states[3])
     assert fetch(staging.backup_name(2), "-at=end") == (4, staging.states[4])
+    # Only staging has written this key.
     assert "/orders/new" not in run("changes", "-framework-name=production")
     timelines = json.loads(run("backup", "list", "-o=json"))["timelines"]
     ends = {line["owner"]: line["windows"][-1]["last_revision"] for line in timelines}
@@ -160,6 +189,10 @@ def test_change_logs_of_two_frameworks_in_one_backup_folder_are_not_mixed(
 def test_the_change_log_of_a_deleted_backup_is_replayed_on_top_of_the_previous_backup(
     fetch, backup_folder, first
 ):
+    """The backup at revision 9 loses its manifest, and then also its snapshot.
+
+    Its log stays, so the backup at revision 2 and both logs still lead to revision 12.
+    """
     for suffix in (".json", ".db"):
         (backup_folder.folder / (first.backup_name(9) + suffix)).unlink()
         assert fetch() == (12, first.states[12])
@@ -168,6 +201,11 @@ def test_the_change_log_of_a_deleted_backup_is_replayed_on_top_of_the_previous_b
 def test_fetch_asks_the_scheduler_for_the_framework_and_the_latest_restorable_time(
     fetch, backup_folder, histories, tmp_path
 ):
+    """The scheduler says which of two frameworks is meant, and how long etcd has been idle.
+
+    The stored log ends with revision 12 at `iso_time_of(20)`.  The stub scheduler reports that
+    there was no further write until `iso_time_of(30)`.
+    """
     first = histories[0]
     backup_folder.add_backup(evolve(histories[1], framework="staging"), 2, (2, 4))
     window = {"cluster_id": first.cluster_id, "last_revision": 12, "until": iso(unix_time_of(30))}
@@ -197,6 +235,7 @@ def test_fetch_asks_the_scheduler_for_the_framework_and_the_latest_restorable_ti
 
 
 def test_a_number_is_read_as_a_revision_unless_an_at_sign_marks_it_as_a_unix_time(run, fetch):
+    """The log ends at revision 12, so a Unix time without @ is a revision far beyond it."""
     seconds = int(unix_time_of(11))
     assert revisions_in(listed_changes(run, f"-since=@{seconds}")) == revisions_in(
         listed_changes(run, f"-since={iso_time_of(11)}")
@@ -205,6 +244,7 @@ def test_a_number_is_read_as_a_revision_unless_an_at_sign_marks_it_as_a_unix_tim
         error = error_of(run, "changes", flag)
         assert error.endswith(f"revision 12; for the Unix time {iso(seconds)}, write @{seconds}")
     assert f"write @{seconds}" in error_of(fetch, f"-at={seconds}")
+    # The next revision is a valid start, but has no changes yet.
     assert listed_changes(run, "-since=13") == []
     assert "revision 14 is beyond the change log" in error_of(run, "changes", "-since=14")
 
@@ -217,6 +257,10 @@ def test_a_number_is_read_as_a_revision_unless_an_at_sign_marks_it_as_a_unix_tim
 def test_error_for_a_bad_change_log_file_suggests_a_command_that_fetches_the_intact_part(
     fetch, backup_folder, first, tmp_path, break_file, moment
 ):
+    """The log file with revisions 11 and 12 is damaged or missing, and each moment needs it.
+
+    The test runs the suggested command, which must fetch revision 10 into the same file.
+    """
     break_file(*backup_folder.segments(10, 12))
     error = error_of(fetch, "-at", moment)
     assert f"{first.backup_name(9)}.log/10-12-" in error
@@ -232,7 +276,12 @@ def test_error_for_a_bad_change_log_file_suggests_a_command_that_fetches_the_int
 def test_fetch_tolerates_a_damaged_change_log_file_if_another_has_the_same_revisions(
     fetch, backup_folder, first, copy
 ):
+    """The logs of both backups have a copy of revisions 9 and 10, and one copy is damaged.
+
+    `segments(a, b)` lists the files with the revisions after a, up to b.
+    """
     damage(backup_folder.segments(8, 10)[copy])
+    # This file has no revision.  It only records the idle time after revision 12.
     damage(*backup_folder.segments(12, 12))
     assert fetch(f"-at={iso_time_of(10.2)}") == (10, first.states[10])
     assert fetch(f"-at={iso_time_of(15)}") == fetch() == (12, first.states[12])
@@ -241,6 +290,10 @@ def test_fetch_tolerates_a_damaged_change_log_file_if_another_has_the_same_revis
 def test_revisions_after_a_damaged_change_log_file_can_be_fetched_from_a_later_backup(
     fetch, backup_folder, first
 ):
+    """The file with revisions 3 to 5 is damaged, so the backup at 2 cannot reach revision 7.
+
+    The snapshot at revision 9 still has revision 7 in its history.
+    """
     damage(*backup_folder.segments(2, 5))
     assert "is damaged" in error_of(fetch, "-at=7")
     assert fetch(first.backup_name(9), "-at=7") == (7, first.states[7])
@@ -249,6 +302,10 @@ def test_revisions_after_a_damaged_change_log_file_can_be_fetched_from_a_later_b
 def test_backup_verify_checks_only_the_change_log_that_follows_the_chosen_backup(
     run, backup_folder, first
 ):
+    """The backups are at revisions 2 and 9, and `verify` takes the newest by default.
+
+    The damaged file has revisions 6 to 8, so only the backup at revision 2 needs it.
+    """
     assert "undamaged up to revision 12" in run("backup", "verify")
     tools = ("-restore", f"-etcd-bin={binary(logged.VERSION)}")
     assert "revision 7 can be restored" in run("backup", "verify", "-at=7", *tools)
@@ -262,6 +319,7 @@ def test_backup_verify_fails_if_the_replayed_data_does_not_match_the_members_has
     run, backup_folder
 ):
     for log in backup_folder.folder.glob("*.log"):
+        # The name of this empty file says that the members had the hash 1234 at revision 11.
         (log / "11-0-1234.hash").touch()
     verify = ("backup", "verify", "-restore", f"-etcd-bin={binary(logged.VERSION)}")
     assert "a majority reported 1234" in error_of(run, *verify)
@@ -269,6 +327,10 @@ def test_backup_verify_fails_if_the_replayed_data_does_not_match_the_members_has
 
 
 def test_backup_list_shows_the_restorable_time_and_revision_ranges(run, backup_folder, capsys):
+    """The backups are at revisions 2 and 9, and the log ends at revision 12.
+
+    Without the file of revisions 6 to 8, the log covers two separate ranges.
+    """
     backup_folder.segments(5, 8)[0].unlink()
     windows = json.loads(run("backup", "list", "-o=json"))["windows"]
     assert [(window["first_revision"], window["last_revision"]) for window in windows] == [
@@ -286,6 +348,11 @@ def test_backup_list_shows_the_restorable_time_and_revision_ranges(run, backup_f
 
 
 def test_keys_are_restored_to_their_values_at_a_point_in_time(run, backup_folder, first, tmp_path):
+    """Four restores in a row write into one etcd, each from another kind of source.
+
+    -delete-newer removes what the previous restore left, so /orders/ must equal its state at
+    `revision`.  /config is outside the prefix.
+    """
     with etcd_cluster(logged.VERSION, 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         status = {
@@ -301,6 +368,7 @@ def test_keys_are_restored_to_their_values_at_a_point_in_time(run, backup_folder
             file = f"file://{backup_folder.folder}/{first.backup_name(9)}.db"
             plain = tmp_path / "plain.db"
             plain.write_bytes(first.snapshots[9])
+            # A named backup without -at gives its snapshot, and the latest one is at revision 9.
             for revision, *source_flags in [
                 (4, f"-at={iso_time_of(4)}"),
                 (9, "latest"),
@@ -314,6 +382,7 @@ def test_keys_are_restored_to_their_values_at_a_point_in_time(run, backup_folder
                 }
                 assert f"revision {revision}" in output
                 assert ("without -at" in output) == (source_flags == ["latest"])
+            # A plain snapshot file has no change log, so it knows no times.
             assert "specify a revision" in error_of(run, *words, f"file://{plain}", "-at=-1m")
 
 
@@ -352,6 +421,11 @@ def port(backup_folder):
 def test_a_restore_can_fall_back_to_the_last_revision_before_a_damaged_change_log_file(
     port, backup_folder
 ):
+    """`port` is the scheduler's adapter that checks backups, and the log ends at revision 12.
+
+    The file with revisions 11 and 12 is first damaged, then missing.  Each time the check names the
+    file, and a second check that skips it succeeds at revision 10.
+    """
     assert port.assert_restorable().revision == 12
     damage(*backup_folder.segments(10, 12))
     refused = port.check_backup()
@@ -364,12 +438,17 @@ def test_a_restore_can_fall_back_to_the_last_revision_before_a_damaged_change_lo
 def test_if_the_newest_backup_is_damaged_an_older_one_plus_the_log_restores_all_writes(
     port, backup_folder, first
 ):
+    """The backups are at revisions 2 and 9, and the log ends at revision 12.
+
+    The first check names the damaged backup, and the second check skips that one.
+    """
     damage(backup_folder.folder / f"{first.backup_name(9)}.db")
     point = port.assert_restorable(None, port.check_backup().name)
     assert (point.name, point.revision) == (first.backup_name(2), 12)
 
 
 def test_a_restore_without_the_change_log_chooses_the_newest_snapshot(port, first):
+    """The backups are at revisions 2 and 9.  With the log, the restore would reach 12."""
     command = CheckBackup(source=Source(), origin="", refused=(), seconds=LIMIT, with_log=False)
     point = port.execute(command).point
     assert (point.name, point.revision, point.moment) == (first.backup_name(9), 9, None)
@@ -377,6 +456,7 @@ def test_a_restore_without_the_change_log_chooses_the_newest_snapshot(port, firs
 
 @pytest.mark.parametrize("extra_flags", [(), ("-dry-run",)])
 def test_a_point_in_time_restore_is_refused_if_the_scheduler_is_too_old(run, extra_flags):
+    """The stub scheduler describes its restore operation without the parameter `at`."""
     restore = {"name": "restore", "parameters": {"properties": {"source": {}, "older": {}}}}
     with closing(Server({"/stats": LEADER, "/v1/operations": {"operations": [restore]}})) as old:
         error = error_of(run, "restore", "-at=5", *extra_flags, flags=[f"-admin={old.address}"])
@@ -401,6 +481,10 @@ def bytes_of(change, name):
 
 
 def test_replaying_the_listed_changes_reproduces_every_revision(run, first):
+    """`first.states` has the keys of a real etcd at each revision up to 12.
+
+    One revision can have several changes, so the test compares after the last change of each.
+    """
     start, *changes = listed_changes(run, "-values")
     state = dict(first.states[start["revision"]])
     for change, following in zip(changes, [*changes[1:], {}], strict=True):
@@ -415,6 +499,11 @@ def test_replaying_the_listed_changes_reproduces_every_revision(run, first):
 
 
 def test_the_changes_command_filters_by_key_prefix_revision_time_and_limit(run):
+    """The log starts at revision 2, and its times are in 2023.
+
+    Revisions 9 and 12 write /config.  Revisions 3 to 8 and 10 write keys below /orders/, and
+    revision 11 deletes them all, with one change for each key.
+    """
     assert revisions_in(listed_changes(run, "-prefix=/config")) == ["start", 9, 12]
     assert revisions_in(listed_changes(run, "-prefix=/orders/", "-since=8", "-until=10")) == [8, 10]
     assert revisions_in(
@@ -427,6 +516,7 @@ def test_the_changes_command_filters_by_key_prefix_revision_time_and_limit(run):
 
 
 def test_values_are_shown_only_on_request_and_are_escaped(run):
+    """The log has values such as "secret-3", and a key and a value with control characters."""
     assert "secret" not in run("changes") + run("changes", "-o=json") + run("changes", "-o=yaml")
     output = run("changes", "-values")
     assert "/orders/3 = secret-3" in output
@@ -437,10 +527,11 @@ def test_values_are_shown_only_on_request_and_are_escaped(run):
 def test_the_changes_command_marks_missing_revisions_and_the_start_of_a_new_cluster(
     run, backup_folder, histories
 ):
+    """The first cluster has revisions 2 to 12, and a second cluster repeats 2 to 4."""
     backup_folder.add_backup(histories[1], 2, (2, 4))
-    backup_folder.segments(2, 5)[0].unlink()
-    damage(*backup_folder.segments(10, 12))
-    damage(backup_folder.segments(8, 10)[0])
+    backup_folder.segments(2, 5)[0].unlink()  # revisions 3 to 5
+    damage(*backup_folder.segments(10, 12))  # revisions 11 and 12
+    damage(backup_folder.segments(8, 10)[0])  # no gap, because there is a second copy
     items = listed_changes(run)
     assert revisions_in(items) == ["start", "gap", 6, 7, 8, 9, 10, "gap", "new_cluster", 3, 4]
     missing, damaged = (item for item in items if item["type"] == "gap")
@@ -457,6 +548,11 @@ def test_the_changes_command_marks_missing_revisions_and_the_start_of_a_new_clus
 def test_the_changes_command_suggests_a_restore_to_just_before_the_last_listed_change(
     run, fetch, backup_folder, histories, last
 ):
+    """The test fetches the restore point that the hint names, to see which data it selects.
+
+    A second cluster repeats revisions 2 to 4, so a revision number alone could select the wrong
+    one.
+    """
     first, second = histories
     backup_folder.add_backup(second, 2, (2, 4))
     output = run("changes", "-prefix=/orders/", f"-until={iso_time_of(last)}")

@@ -50,7 +50,10 @@ def admin(master: TlsFront) -> Iterator[str]:
 def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """The name is also listed for a cluster whose scheduler is down."""
+    """The stub master lists the framework etcd-c, whose cluster is named c.
+
+    The cluster's name is also listed after its scheduler has stopped, when the phase is empty.
+    """
     with closing(Server({})) as mesos:
 
         def list_clusters(*flags: str) -> str:
@@ -71,6 +74,10 @@ def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
 def test_the_clusters_command_contacts_the_master_over_https_if_given_a_mesos_ca_file(
     master: TlsFront, admin: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """`master` serves only HTTPS, and lists no framework.
+
+    Without -master, the command gets the master's address from the scheduler that `admin` names.
+    """
     for master_flags in ([], [f"-master={master.address}"], [f"-master=https://{master.address}"]):
         ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}", *master_flags], {})
         assert capsys.readouterr().out == "no cluster runs there\n"
@@ -79,6 +86,7 @@ def test_the_clusters_command_contacts_the_master_over_https_if_given_a_mesos_ca
 def test_the_error_for_an_untrusted_master_certificate_suggests_the_mesos_ca_file_flag(
     master: TlsFront, admin: str
 ) -> None:
+    """`master` serves HTTPS with a private CA, and `admin` names a scheduler that uses it."""
     for master_flags in ([], [f"-master=https://{master.address}"]):
         with pytest.raises(Unreadable, match=r"not trusted: .*set -mesos-ca-file"):
             ctl.run([admin, "clusters", *master_flags], {})
@@ -87,6 +95,7 @@ def test_the_error_for_an_untrusted_master_certificate_suggests_the_mesos_ca_fil
 def test_a_master_certificate_for_another_host_is_reported_as_a_name_mismatch(
     master: TlsFront,
 ) -> None:
+    """The master's certificate is valid only for 127.0.0.1, and not for localhost."""
     flags = [f"-master=localhost:{master.port}", f"-mesos-ca-file={master.ca_file}"]
     with pytest.raises(Unreadable, match="must be issued for this name"):
         ctl.run(["clusters", *flags], {})
@@ -95,6 +104,10 @@ def test_a_master_certificate_for_another_host_is_reported_as_a_name_mismatch(
 def test_a_cluster_with_its_own_ca_is_listed_with_what_the_master_knows(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """The command does not have the scheduler's CA, so it cannot read the status.
+
+    The row then counts the master's tasks, of which two are running.
+    """
     with (
         scheduler() as running,
         tls_front(running.address, tmp_path, client_cert_optional=True) as front,
@@ -110,6 +123,7 @@ def test_a_cluster_with_its_own_ca_is_listed_with_what_the_master_knows(
 
 
 def test_the_admin_flag_outranks_the_master_in_a_variable(master: TlsFront, admin: str) -> None:
+    """The command asks the master of the scheduler that -admin names, and never `other`."""
     with closing(Server({})) as other:
         environment = {"ETCD_MESOS_MASTER": other.address}
         ctl.run([admin, "clusters", f"-mesos-ca-file={master.ca_file}"], environment)
@@ -124,7 +138,10 @@ def listed_clusters(capsys: pytest.CaptureFixture[str], *arguments: str) -> list
 def test_each_folder_is_asked_with_its_own_ca(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Variables name one cluster, so they must not apply to the folders."""
+    """Two folders lead to the same cluster c, through TLS proxies with different CAs.
+
+    Environment variables describe a single cluster, so they must not apply to the folders.
+    """
     folders = []
     with cluster_after(BACKED_UP) as stage, ExitStack() as fronts:
         for name in ("first", "second"):
@@ -142,6 +159,7 @@ def test_each_folder_is_asked_with_its_own_ca(
     assert [line[:5] for line in lines] == [["c", "healthy", "3", "of", "3"]] * 2
     assert (first["folder"], first["verdict"], second["verdict"]) == (folders[0], *["healthy"] * 2)
     assert first["newest_backup"] == newest
+    # The time of the backup begins with a year.
     assert (first["backups"], first["newest_backup_at"][:2]) == ("on", "20")
 
 
@@ -173,6 +191,10 @@ tick 6"""
 def test_the_list_shows_the_state_of_the_rollout(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], story: str, state: str
 ) -> None:
+    """In OUTDATED, the scheduler has restarted with a CPU limit that the members do not have.
+
+    In CHANGED_DURING_ROLLOUT, it restarts with yet another limit during the rollout.
+    """
     with cluster_after(story) as stage:
         (row,) = listed_clusters(
             capsys, write_cluster_folder(tmp_path / "c", stage.environment["ETCD_MESOS_ADMIN"])
@@ -183,6 +205,11 @@ def test_the_list_shows_the_state_of_the_rollout(
 def test_a_bad_folder_gets_a_row_and_an_error_but_hides_no_other_cluster(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """Four folders have one mistake each, and the fifth is correct.
+
+    "same-port" is for cluster d, but has the address of the scheduler of c.  An empty phase means
+    that no status was read.
+    """
     with cluster_after("given healthy") as stage:
         admin = stage.environment["ETCD_MESOS_ADMIN"]
         folders = (
@@ -206,6 +233,7 @@ def test_a_bad_folder_gets_a_row_and_an_error_but_hides_no_other_cluster(
 def test_fifty_schedulers_are_asked_at_the_same_time_and_without_a_token(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """No stub scheduler answers before all 50 have been asked, so serial requests would fail."""
     all_asked = threading.Barrier(50, timeout=LIMIT)
 
     def answer_when_all_have_asked(peer) -> None:
@@ -230,6 +258,10 @@ def test_fifty_schedulers_are_asked_at_the_same_time_and_without_a_token(
 def test_a_cluster_is_not_listed_with_the_status_of_another_that_took_its_port(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
+    """Two frameworks have the same scheduler URL, and the scheduler there manages fw-1.
+
+    The row of fw-2 must therefore have no phase.
+    """
     with cluster_after("given healthy") as stage:
         url = f"http://{stage.environment['ETCD_MESOS_ADMIN']}"
         frameworks = (framework(url, task(1, url)), framework(url, task(1, url), id="fw-2"))

@@ -40,6 +40,11 @@ def config_for(server):
 def test_ctl_reads_the_admin_address_and_token_from_the_schedulers_config_file(
     run, leader, tmp_path
 ):
+    """`run` writes `text` to s.yaml, whose third line names the token file.
+
+    `status` needs no token, but `acknowledge` does.  The command ignores the bad values of settings
+    that it does not need.
+    """
     text = f"{config_for(leader)}admin-token-file: token\nca-cert-file: unused\ncluster-size: many"
     assert run(text, "status").startswith("c: ")
     with pytest.raises(BadUsage, match=r"s.yaml:3: .*No such file"):
@@ -50,6 +55,7 @@ def test_ctl_reads_the_admin_address_and_token_from_the_schedulers_config_file(
     (tmp_path / "token").write_text(TOKEN)
     run(text, "acknowledge")
     with pytest.raises(EtcdMesosError, match="the token is wrong: ETCD_MESOS_TOKEN"):
+        # The variable ETCD_MESOS_TOKEN overrides the file.
         run(text, "acknowledge", TOKEN=TOKEN + "2")
 
 
@@ -60,6 +66,10 @@ def test_ctl_verifies_the_admin_api_with_the_ca_named_in_the_config_file(run, le
 
 
 def test_an_explicit_admin_address_overrides_the_one_from_the_schedulers_config_file(run, leader):
+    """With `admin-port: 0` the scheduler picks any port, so its file gives no usable address.
+
+    The flag -admin, the variable ETCD_MESOS_ADMIN_PORT and the key `admin` each supply one.
+    """
     text = "admin-port: 0\n"
     with pytest.raises(BadUsage, match=r"s.yaml:1: -admin-port=0 .* set -admin"):
         run(text, "status")
@@ -76,6 +86,11 @@ def test_ca_init_writes_the_ca_to_the_paths_in_the_config_file(run, tmp_path):
 
 @pytest.mark.parametrize("same_host", [True, False])
 def test_the_backup_targets_credentials_are_sent_to_no_other_host(run, tmp_path, same_host):
+    """The file has credentials for its backup-url, and the restore reads a backup from `server`.
+
+    `server` may get the credentials only if it is also the host of backup-url.  It has no backup,
+    so the command fails in both cases.
+    """
     (tmp_path / "secret").write_text("Bearer hunter2")
     member = {"client_url": "http://127.0.0.1:1", "serving": True}
     status = {
@@ -102,7 +117,10 @@ def test_per_command_flags_such_as_force_and_dry_run_are_refused_in_a_config_fil
 
 
 def test_no_config_key_shares_its_name_with_a_commands_boolean_flag():
-    """A new scheduler flag could have the same name as a confirmation flag."""
+    """A key with the name of a switch such as -force would let a file confirm a risky command.
+
+    KEYS has every key that a config file may contain, including all scheduler flags.
+    """
     flags = [
         flag for command in ctl.COMMANDS if not command.offline for flag in command.own_flags()
     ]

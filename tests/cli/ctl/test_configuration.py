@@ -69,6 +69,11 @@ def values_and_sources(run_config, *names):
 
 
 def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(run_config):
+    """The scheduler was started with -sandbox-cpu-limit=0.5 and a file.
+
+    That file has cluster-size: 3, member-timeout: 2m and reseed-policy: proven.
+    `values_and_sources` returns "VALUE SOURCE" for each setting.
+    """
     names = ("cluster-size", "member-timeout", "sandbox-cpu-limit", "sandbox-mem-limit")
     own_values = ["3 file", "2m file", "0.5 flag", "2048MB default"]
     text = "cluster-size: 5\nsandbox-mem-limit: 1GB\n"
@@ -131,6 +136,10 @@ def test_a_bad_file_changes_nothing(run_config, text, error):
     ],
 )
 def test_the_api_refuses_values_that_no_file_could_have(scheduler, settings):
+    """The first setting cannot be changed at run time, and the others have invalid values.
+
+    The API takes times as numbers of seconds, and repeatable settings as lists of strings.
+    """
     with client_of(scheduler) as client:
         for request in (client.apply_config, client.dry_run.apply_config, client.set_config):
             with pytest.raises(Refused, match=r"cannot be applied|is not valid|must be"):
@@ -140,6 +149,7 @@ def test_the_api_refuses_values_that_no_file_could_have(scheduler, settings):
 
 @pytest.mark.parametrize("action", ["apply", "set", "unset"])
 def test_a_dry_run_starts_no_etcd_without_the_token(scheduler, action):
+    """A dry run tests options by starting an etcd, so it needs the token, unlike other dry runs."""
     query = "settings=%7B%7D&names=etcd-option"
     url = f"http://{scheduler.admin}/v1/operations/{action}-config/dry-run?{query}"
     with pytest.raises(urllib.error.HTTPError, match="401") as caught:
@@ -148,6 +158,7 @@ def test_a_dry_run_starts_no_etcd_without_the_token(scheduler, action):
 
 
 def test_apply_shows_the_difference_and_asks_for_confirmation(scheduler, run_config, tmp_path):
+    """The first run answers "n" at the prompt, so the size stays 3, from the scheduler's file."""
     (tmp_path / "new.yaml").write_text("cluster-size: 5")
     command = f"{' '.join(scheduler.access)} config apply {tmp_path}/new.yaml"
     status, screen = run_on_terminal({}, command)
@@ -161,6 +172,10 @@ def test_apply_shows_the_difference_and_asks_for_confirmation(scheduler, run_con
 def test_a_change_made_during_the_confirmation_prompt_is_not_overwritten(
     scheduler, run_config, tmp_path, command
 ):
+    """Another operator sets auto-defrag while the command waits at its prompt.
+
+    The confirmed command then fails, so the size stays 3 and auto-defrag stays on.
+    """
     (tmp_path / "new.yaml").write_text("cluster-size: 5")
     run_config("set", "member-timeout=3m")
     words = f"{' '.join(scheduler.access)} config {command.format(file=tmp_path / 'new.yaml')}"
@@ -175,6 +190,10 @@ def test_a_change_made_during_the_confirmation_prompt_is_not_overwritten(
 
 
 def test_set_and_unset_change_only_the_named_settings(run_config):
+    """The scheduler was started with member-timeout=2m, and with two other settings that stay.
+
+    `unset` returns to the scheduler's own value if it has one, and otherwise to the default.
+    """
     result = json_result(run_config, "set", "compare_interval=1h", "member-timeout=90s")
     assert changes_in(result) == {"compare-interval": "1h", "member-timeout": "1m30s"}
     assert values_and_sources(run_config, "sandbox-cpu-limit", "reseed-policy") == [
@@ -190,6 +209,8 @@ def test_set_and_unset_change_only_the_named_settings(run_config):
 
 
 def test_one_etcd_option_is_set_and_removed_without_the_others(run_config):
+    """`options` returns the new value of etcd-option, or None if the command did not change it."""
+
     def options(*words):
         return changes_in(json_result(run_config, *words)).get("etcd-option")
 
@@ -212,6 +233,7 @@ def test_simultaneous_sets_all_take_effect(scheduler, run_config):
 
 
 def test_many_sets_cannot_exceed_the_size_limit(run_config):
+    """The first command stores about 4.5 KB, and the second would add 4 KB."""
     run_config("set", *(f"constraints=rack{n}:UNLIKE:{'b' * 900}" for n in range(5)))
     with pytest.raises(BadUsage, match="larger than 8 KiB"):
         run_config("set", f"etcd-option=cors=http://{'c' * 4000}")
@@ -245,6 +267,7 @@ def test_a_bad_argument_changes_nothing(run_config, arguments, error):
 
 @pytest.mark.parametrize("form", ["table", "json", "yaml"])
 def test_an_export_restores_the_settings_and_points_out_later_commands(run_config, form):
+    """Applying a fresh export changes nothing.  After a later `set`, it would undo that command."""
     run_config("set", "constraints=@zone:GROUP_BY:3", "etcd-option=auto-compaction-mode=revision")
     export = run_config("export", f"-o={form}")
     assert not json_result(run_config, "apply", text=export)["changed"]
@@ -290,6 +313,11 @@ def test_a_change_and_its_dry_run_give_the_same_warnings_as_a_scheduler_start(
 def test_apply_names_the_changed_keys_that_it_cannot_apply(
     scheduler, run_config, text, ignored_keys
 ):
+    """`apply` cannot change settings such as scratch-dir, so it lists those that differ.
+
+    The scheduler's own file has `scratch-dir: /tmp`, and omitting that key is also a difference.
+    MASTER stands for the scheduler's current -master.
+    """
     with client_of(scheduler) as client:
         flags = client.dry_run.set_config({}).document["scheduler_flags"]
     master = next(row["value"] for row in flags if row["name"] == "master")
@@ -303,6 +331,12 @@ def test_apply_names_the_changed_keys_that_it_cannot_apply(
 
 
 def test_an_overridden_safer_value_is_a_finding_until_its_advice_is_followed(scheduler, run_config):
+    """The scheduler's own file has cluster-size: 3 and reseed-policy: proven.
+
+    A larger size or a shorter member timeout is no finding, but a smaller size or the policy
+    `timeout` is.
+    """
+
     def findings():
         return " ".join(finding["text"] for finding in scheduler.stats()["findings"])
 
@@ -345,6 +379,10 @@ def relay_that_drops_post_responses(admin, *, delivered):
 
 
 def test_a_change_whose_answer_is_lost_succeeds(scheduler, run_config):
+    """The relay delivers each change but drops the response.
+
+    The command then reads the settings to find out that its change is in effect.
+    """
     with relay_that_drops_post_responses(scheduler.admin, delivered=True) as admin:
         assert "in effect" in run_config("set", "auto-defrag=true", f"-admin={admin}")
         assert values_and_sources(run_config, "auto-defrag") == ["true applied"]
@@ -353,6 +391,10 @@ def test_a_change_whose_answer_is_lost_succeeds(scheduler, run_config):
 
 
 def test_a_change_that_may_still_arrive_is_reported_as_unknown(scheduler, monkeypatch):
+    """The relay drops the request, but the client cannot know that.
+
+    With CONFIRM_SECONDS at 0, the client does not wait for the change to appear.
+    """
     monkeypatch.setattr(client_settings, "CONFIRM_SECONDS", 0.0)
     with (
         relay_that_drops_post_responses(scheduler.admin, delivered=False) as admin,

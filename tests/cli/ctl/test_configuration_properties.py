@@ -106,6 +106,10 @@ class ConfiguredCluster:
 
 @given(assignments, st.booleans(), st.lists(assignments, min_size=1, max_size=3), st.integers(1, 7))
 def test_set_changes_no_other_value(own_flags, from_file, commands, size):
+    """`own_flags` are the scheduler's settings at its start, from a file if `from_file` is true.
+
+    Each of `commands` has the values of one `config set`.  An earlier `resize` must survive it too.
+    """
     cluster = ConfiguredCluster(own_flags, from_file)
     for values in commands:
         cluster.request(e.ResizeAsked, size=size)
@@ -114,6 +118,8 @@ def test_set_changes_no_other_value(own_flags, from_file, commands, size):
         after = as_json(cluster.values)
         assert {change["name"] for change in answer.details["changes"]} <= values.keys()
         for name, old in as_json(before).items():
+            # An etcd option replaces only the option with the same name.  The generated names
+            # differ in their first four letters.
             if name == "etcd-option" and name in values:
                 [new] = values[name]
                 others = [option for option in old if option[:4] != new[:4]]
@@ -124,6 +130,11 @@ def test_set_changes_no_other_value(own_flags, from_file, commands, size):
 
 @given(assignments, st.booleans(), st.lists(assignments, max_size=2), st.integers(1, 7))
 def test_applying_an_export_changes_no_value(own_flags, from_file, commands, size):
+    """`own_flags` are the scheduler's settings at its start, from a file if `from_file` is true.
+
+    After some `config set` commands and a resize, the test exports the settings as YAML and applies
+    that file.
+    """
     cluster = ConfiguredCluster(own_flags, from_file)
     for values in commands:
         cluster.set(values)
@@ -137,4 +148,6 @@ def test_applying_an_export_changes_no_value(own_flags, from_file, commands, siz
     config = with_new_file(cluster.own_config, cluster.from_file, as_json(values_in_file(file)))
     answer = cluster.store(e.ApplyConfigAsked, config)
     assert cluster.values == before
+    # Without an earlier `set`, this is the first time that settings are stored in the record, which
+    # counts as a change.
     assert (answer.details["changes"], answer.details["changed"]) == ([], not commands)

@@ -41,6 +41,10 @@ DESTRUCTIVE_COMMANDS = {
 
 @pytest.mark.parametrize("command", DESTRUCTIVE_COMMANDS)
 def test_a_destructive_command_says_what_would_be_lost_and_does_nothing_if_declined(command):
+    """DESTRUCTIVE_COMMANDS has a cluster state for each command, and the warning to expect.
+
+    `run_on_terminal` answers "n" at the prompt.
+    """
     story, loss = DESTRUCTIVE_COMMANDS[command]
     with cluster_after(story) as cluster:
         status, screen = run_on_terminal(cluster.environment, command)
@@ -56,6 +60,7 @@ def test_a_destructive_command_says_what_would_be_lost_and_does_nothing_if_decli
     [(b"y\n", True), (b" YES\n", True), (b"\n", False), (b"\x04", False), (b"y\xff\n", False)],
 )
 def test_only_yes_confirms_even_if_the_output_is_redirected(answer, confirmed):
+    """All members are lost, so a confirmed restore starts at once.  The byte 0x04 is Ctrl-D."""
     with cluster_after(LOST) as cluster:
         _, screen = run_on_terminal(
             cluster.environment, "restore", answer, stdout=subprocess.DEVNULL
@@ -74,6 +79,10 @@ def test_only_yes_confirms_even_if_the_output_is_redirected(answer, confirmed):
     ],
 )
 def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
+    """All members are lost, so the phase is "lost" until a restore starts.
+
+    The command takes a redirected stdin or stderr as a sign of a script.
+    """
     with cluster_after(LOST) as cluster:
         status, screen = run_on_terminal(cluster.environment, command, **streams)
     assert QUESTION not in screen
@@ -90,6 +99,10 @@ def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
     ],
 )
 def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, prompts):
+    """All members are lost, so the phase is "lost" until a restore starts.
+
+    The shell runs the command as "$@", and the test answers "n" if there is a prompt.
+    """
     shell = ("bash", "--norc", "+o", "history", mode, f"{line}; exit", "bash")
     with cluster_after(LOST) as cluster:
         _, screen = run_on_terminal(cluster.environment, "restore", shell=shell)
@@ -98,6 +111,10 @@ def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, prompt
 
 
 def test_a_command_that_cannot_run_fails_without_prompting_for_confirmation():
+    """The cluster is healthy, so `restore` needs -over-living, and `defrag` lacks its token.
+
+    Each result is (exit status, screen).
+    """
     with cluster_after(BACKED_UP) as cluster:
         refused = run_on_terminal(cluster.environment, "restore")
         no_token = run_on_terminal({**cluster.environment, "ETCD_MESOS_TOKEN": ""}, "defrag")

@@ -41,6 +41,7 @@ def standby() -> Iterator[Scheduler]:
 def test_status_shows_what_the_scheduler_is_waiting_for(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """`leader` is an active scheduler of cluster c that has no Mesos master."""
     ctl.run([f"-admin={leader.address}", "status"], {})
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("c: unknown.  Cannot test writes: ")
@@ -57,12 +58,14 @@ def test_the_active_scheduler_is_found_among_several_addresses(
 ) -> None:
     admin = ",".join([CLOSED_ADDRESS, standby.address, leader.address])
     ctl.run(["status"], {"ETCD_MESOS_ADMIN": admin})
+    # Only a standby's status has this note.
     assert "only shows the stored state" not in capsys.readouterr().out
 
 
 def test_a_standby_shows_the_stored_state_and_names_the_active_scheduler(
     standby: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """HOLDER describes the active scheduler, which is unreachable, so the standby answers."""
     ctl.run(["status", "-admin", standby.address], {})
     output = capsys.readouterr().out
     assert HOLDER in output
@@ -74,10 +77,15 @@ def test_a_standby_shows_the_stored_state_and_names_the_active_scheduler(
 def test_commands_follow_a_standby_to_the_active_scheduler(
     leader: Scheduler, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """This includes changes, so the address of any one scheduler is enough."""
+    """Commands that change the cluster follow too, so any one scheduler's address is enough.
+
+    `holder` is what the standby knows of the active scheduler.
+    """
     with scheduler(standby=True, holder=f"n, process 7, admin {leader.address}") as other:
         ctl.run(["status", "-admin", other.address], {})
+        # Only a standby's status has this note.
         assert "only shows the stored state" not in capsys.readouterr().out
+        # Only the active scheduler gives this answer.
         with pytest.raises(Refused, match="Mesos has not removed framework"):
             ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
@@ -147,7 +155,11 @@ def test_events_are_printed_in_time_order_with_warnings_marked(
 
 
 def test_following_events_continues_with_the_next_scheduler() -> None:
-    """The disconnection is reported, and older events are not replayed."""
+    """The stream moves to the second scheduler when the first one stops.
+
+    It reports the break as a "cut" message, and does not replay the second scheduler's old events.
+    The `Disconnected` events only serve as marked entries in each history.
+    """
 
     def read_until(messages: Iterator[Message], text: str) -> list[Message]:
         received = []
@@ -225,7 +237,11 @@ def test_a_response_that_trickles_in_times_out(
 def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment(
     leader: Scheduler, tmp_path: Path, flags_first: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Flags may precede or follow the command.  A refusal quotes the scheduler's message."""
+    """Flags may precede or follow the command, and `flags[1:]` omits the token file.
+
+    "Mesos has not removed framework" is the scheduler's answer to `forget`, so it shows that the
+    token was accepted.
+    """
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
@@ -257,6 +273,7 @@ def test_restoring_a_missing_file_is_refused_at_once(leader: Scheduler, tmp_path
         ctl.run(["restore", f"file://{tmp_path}/nope"], environment)
     (tmp_path / "last week" / "prod").mkdir(parents=True)
     for path in ("last week", "last%20week", "last%20week/prod/latest"):
+        # These paths pass the check.  The scheduler refuses only because it has no Mesos master.
         with pytest.raises(Refused, match="not now"):
             ctl.run(["restore", f"file://{tmp_path}/{path}"], environment)
 
@@ -275,7 +292,10 @@ def test_uninstall_starts_and_prints_the_schedulers_response(
 def test_declare_dead_refuses_an_unknown_member(
     leader: Scheduler, arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Only the dry run works without a token."""
+    """The scheduler has no members and no Mesos master, so it may refuse for either reason.
+
+    Only the dry run works without a token.
+    """
     environment = {"ETCD_MESOS_ADMIN": leader.address}
     ctl.run(["declare-dead", *arguments], environment)
     refused = "there is no member etcd-1; the members are: none"
@@ -287,6 +307,7 @@ def test_declare_dead_refuses_an_unknown_member(
 
 
 def test_cancelling_a_restore_is_refused_if_none_is_in_progress(leader: Scheduler) -> None:
+    """The test scheduler also has no Mesos master, so it may refuse for that reason first."""
     environment = {"ETCD_MESOS_ADMIN": leader.address, "ETCD_MESOS_TOKEN": TOKEN}
     with pytest.raises(Refused, match=r"not now: waiting for the Mesos|no restore of a lost"):
         ctl.run(["restore", "-cancel"], environment)

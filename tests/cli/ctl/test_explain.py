@@ -71,6 +71,7 @@ def test_a_misspelt_alert_gets_a_suggestion(capsys, term):
 
 
 def test_without_a_term_the_current_phase_and_wait_reasons_are_explained(capsys):
+    """In ONE_DEAD, the task of etcd-2 has failed with the message "gone"."""
     lines = ctl_output(capsys, ONE_DEAD, "explain").splitlines()
     assert lines[0].startswith("c: at risk since ")
     assert lines[3].startswith("reconfiguring (phase): ")
@@ -95,7 +96,10 @@ def test_explain_prints_advice_that_two_problems_share_only_once(capsys):
 
 
 def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
-    """The operator's machine may have no browser."""
+    """The operator's machine may have no browser.
+
+    Explanations refer to the manual as "(explain PAGE#SECTION)", and `section` returns that text.
+    """
     ctl.run(["explain", "etcd.md#the-quota"], {})
     text = capsys.readouterr().out
     assert text.startswith("When the database reaches its quota, etcd rejects all writes.")

@@ -34,6 +34,10 @@ def find_defaults(tmp_path, default_port):
 
 
 def test_ctl_defaults_to_the_only_cluster_configured_on_the_host(find_defaults, tmp_path):
+    """`tmp_path` stands for /etc, where `init -address=127.0.0.7` has written etcd-mesos/shop.
+
+    The Debian package's defaults file has only a comment, so it is not a second cluster.
+    """
     (tmp_path / "default").mkdir()
     (tmp_path / "default/etcd-mesos").write_text("# ETCD_MESOS_MASTER=zk://zk1/mesos\n")
     ca_file = f"{tmp_path}/etcd-mesos/shop/ca.crt"
@@ -43,6 +47,7 @@ def test_ctl_defaults_to_the_only_cluster_configured_on_the_host(find_defaults, 
 def test_ctl_ignores_local_config_files_if_the_default_admin_port_is_listening(
     find_defaults, default_port
 ):
+    """The host has the config of a cluster at another address, but a running scheduler wins."""
     default_port.listen()
     assert find_defaults() == {}
 
@@ -50,12 +55,18 @@ def test_ctl_ignores_local_config_files_if_the_default_admin_port_is_listening(
 def test_ctl_asks_for_the_config_or_admin_flag_if_the_host_has_several_cluster_configs(
     find_defaults, tmp_path, capfd
 ):
+    """The fixture has already configured the cluster folder etcd-mesos/shop."""
     init(tmp_path / "etcd-mesos/other", *FLAGS)
     assert find_defaults() == {}
     assert "set -config or -admin" in capfd.readouterr().err
 
 
 def test_an_error_names_the_ca_file_that_does_not_fit_a_trial_cluster(tmp_path):
+    """A scheduler without TLS runs at the address of a cluster that is configured with TLS.
+
+    The command takes that cluster's CA file from /etc (here `tmp_path`), so the error must say how
+    to ignore it.
+    """
     with scheduler() as trial:
         host, port = trial.address.split(":")
         init(tmp_path / "etcd-mesos/shop", *FLAGS, f"-address={host}", f"-admin-port={port}")

@@ -62,7 +62,11 @@ def task_on(agent_id, number=1, **changes):
 def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(
     stage, mesos, blockers_on
 ):
-    """The master never has to list all tasks of a large framework."""
+    """Agent d (host-d) has only a killed etcd task and the tasks of Marathon.
+
+    One task is enough to see that a framework is not etcd, so the master never has to list all
+    tasks of a large framework.
+    """
     etcd_framework = framework(stage.url, task_on("d", 9, state="TASK_KILLED"), task_on("a"))
     web = {"id": "web", "state": "TASK_RUNNING", "slave_id": "d"}
     marathon = framework(NO_SCHEDULER, web, web, id="fw-2", name="marathon")
@@ -77,6 +81,10 @@ def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(
 
 @pytest.mark.parametrize("machine", ["host-a", "HOST-A", "10.0.0.1"])
 def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, blockers_on, machine):
+    """Both the scheduler and the master report etcd-1 on agent a, whose host name is host-a.
+
+    The command has then found a blocker, so it does not read the long list at /slaves.
+    """
     responses = master_responses(
         framework(stage.url, task_on("a")), agents=[agent("a", "10.0.0.1")]
     )
@@ -85,6 +93,7 @@ def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, blo
 
 
 def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
+    """The task on host-a was killed, but the scheduler still has etcd-1 there."""
     stopped = framework(stage.url, task_on("a", state="TASK_KILLED"))
     assert blockers_on("host-a", master_responses(stopped, agents=[agent("a")])) == [
         "member etcd-1"
@@ -92,6 +101,10 @@ def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
 
 
 def test_a_task_that_its_scheduler_does_not_list_blocks_the_machine(stage, blockers_on):
+    """The scheduler has no member on host-d, but the master lists two tasks there.
+
+    A label marks the task of etcd-8 as the one that keeps a former member's data.
+    """
     former = task_on("d", 8)
     former["labels"].append({"key": PREFIX + LEFTOVER, "value": "etcd-8"})
     etcd_framework = framework(stage.url, former, task_on("d", 9, state="TASK_STAGING"))
@@ -114,6 +127,12 @@ def test_the_data_of_a_former_member_blocks_the_machine_even_without_a_task(stag
 
 
 def test_the_volume_of_a_removed_framework_blocks_the_machine(blockers_on):
+    """The master lists no framework, but host-d still has three volumes.
+
+    Two belong to members: one has the scheduler's labels, and the other only an ID of the same
+    form.
+    """
+
     def volume(name, **reservation):
         disk = {"name": "disk", "type": "SCALAR", "scalar": {"value": 512}, "role": "etcd"}
         return {**disk, "reservation": reservation, "disk": {"persistence": {"id": name}}}
@@ -126,6 +145,10 @@ def test_the_volume_of_a_removed_framework_blocks_the_machine(blockers_on):
 
 
 def test_a_cluster_with_any_framework_name_and_no_scheduler_is_found(blockers_on):
+    """The labels of its task on host-a show that "billing" is an etcd cluster.
+
+    Its scheduler does not answer, so every machine also gets the blocker "unknown".
+    """
     disconnected = framework(NO_SCHEDULER, task_on("a"), name="billing", connected=False)
     responses = master_responses(disconnected, agents=[agent("a"), agent("d")])
     assert blockers_on("host-a", responses) == ["unknown", "member etcd-1"]
@@ -134,6 +157,7 @@ def test_a_cluster_with_any_framework_name_and_no_scheduler_is_found(blockers_on
 
 @pytest.mark.parametrize("standby", [True, False], ids=["standby", "empty record"])
 def test_a_machine_is_not_free_if_the_scheduler_does_not_know_its_members(blockers_on, standby):
+    """No task runs on host-d, but this scheduler cannot confirm that no member belongs there."""
     with scheduler(standby=standby) as running:
         etcd_framework = framework(f"http://{running.address}", task_on("a"))
         assert blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")])) == [
@@ -163,10 +187,12 @@ def test_a_machine_is_not_free_if_the_scheduler_does_not_know_its_members(blocke
     ],
 )
 def test_a_machine_is_not_free_if_the_master_cannot_tell(blockers_on, responses):
+    """agent("d") is on host-d, and the blocker "unknown" means that the check cannot decide."""
     assert blockers_on("host-d", responses) == ["unknown"]
 
 
 def test_a_drained_agent_can_be_free(blockers_on):
+    """A drained agent is inactive but still connected, so the master knows what it has."""
     assert (
         blockers_on("host-d", master_responses(agents=[agent("d", active=False, deactivated=True)]))
         == []
@@ -176,6 +202,10 @@ def test_a_drained_agent_can_be_free(blockers_on):
 def test_a_folder_names_the_master_and_the_scheduler_but_hides_no_other_cluster(
     stage, mesos, blockers_on, tmp_path
 ):
+    """The folder gives the scheduler's address, so the framework's unusable URL does not matter.
+
+    A second framework with the same name has no scheduler ("unknown") and a task on host-d.
+    """
     path = write_cluster_folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
     etcd_framework = framework("https://wiki/etcd", task_on("a"))
     assert blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")]), path) == []
@@ -189,6 +219,7 @@ def test_a_folder_names_the_master_and_the_scheduler_but_hides_no_other_cluster(
 def test_the_cluster_of_a_folder_counts_even_if_the_master_does_not_list_it(
     stage, mesos, blockers_on, tmp_path
 ):
+    """The master lists no framework, but the folder's scheduler has etcd-1 on host-a."""
     path = write_cluster_folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
     assert blockers_on("host-a", master_responses(agents=[agent("a")]), path) == ["member etcd-1"]
 

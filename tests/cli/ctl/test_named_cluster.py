@@ -45,14 +45,20 @@ def run(stage, tmp_path, monkeypatch, capsys):
     ],
 )
 def test_no_command_uses_the_scheduler_of_another_cluster(stage, run, flags, variables):
+    """Each case names cluster shop, but the scheduler that it reaches manages cluster c.
+
+    `variables` get the prefix ETCD_MESOS_, and REQUESTS has command lines that send requests.
+    """
     for line in (*REQUESTS, "status", "status -w", "endpoints", "wait healthy", "report"):
         with pytest.raises(BadUsage, match=r"is shop, but .* (cluster c|framework etcd-c):"):
             run(f"{line} {flags}", **variables)
+    # The commands have only asked which cluster the scheduler manages.
     assert set(stage.urls) == {"/stats?"}
 
 
 @pytest.mark.parametrize("flag", ["-cluster-name", "-framework-name"])
 def test_a_name_on_the_command_line_protects_the_cluster_of_the_file(stage, run, flag):
+    """ETCD_MESOS_CONFIG names the file of cluster c, but the command line names shop."""
     for line in (
         "restore latest -over-living",
         f"restore -over-living -backup-url=file://{OLD_REPOSITORY}",
@@ -68,6 +74,7 @@ def test_a_name_on_the_command_line_protects_the_cluster_of_the_file(stage, run,
 
 
 def test_the_backups_of_another_cluster_can_be_read(run):
+    """The config file is that of cluster c, and its backup target also has backups of shop."""
     assert json.loads(run("backup list -cluster-name=shop -o=json", CONFIG="c.yaml"))["backups"]
     flags = f"-cluster-name=shop -backup-private-key-file={OLD_REPOSITORY}/test-only.key"
     assert run(f"backup verify {flags}", CONFIG="c.yaml").startswith("cluster shop:\n")
@@ -75,6 +82,10 @@ def test_the_backups_of_another_cluster_can_be_read(run):
 
 
 def test_the_admin_flag_overrides_the_default_file_but_does_not_get_its_backups(run):
+    """ETCD_MESOS_CONFIG names the file of cluster shop, but -admin is the scheduler of c.
+
+    A command that would use the file's backup target for c is refused.
+    """
     assert run("pause -admin=ADMIN", CONFIG="shop.yaml").startswith("cluster c:\n")
     for line in ("backup list", "restore -prefix=/"):
         with pytest.raises(BadUsage, match=r"^shop.yaml:1: cluster-name is shop, but"):
@@ -83,6 +94,7 @@ def test_the_admin_flag_overrides_the_default_file_but_does_not_get_its_backups(
 
 @pytest.mark.parametrize("line", ["backup now", "restore -over-living"])
 def test_a_backup_target_that_the_scheduler_would_not_use_is_refused(stage, run, line):
+    """The scheduler runs these commands with its own target, so a flag may only repeat that one."""
     for flag in ("-backup-url=file:///elsewhere", "-backup-s3-endpoint=http://elsewhere"):
         with pytest.raises(BadUsage, match="differs from that of cluster c"):
             run(f"{line} {flag}")

@@ -26,7 +26,11 @@ def files_in_report(path):
 
 
 def test_a_report_contains_the_clusters_state_but_no_token(tmp_path):
-    """Only its owner can read it.  It lists each missing part with the reason."""
+    """ "all" is made with the admin token, and "less" without it.
+
+    Only the file's owner can read a report, and missing.txt lists each missing part with the
+    reason.
+    """
     with scheduler() as running:
         flag = f"-admin={running.address}"
         ctl.run([flag, "report", str(tmp_path / "all")], {"ETCD_MESOS_TOKEN": TOKEN})
@@ -52,6 +56,10 @@ def report_without_scheduler(folder, settings, **variables):
 
 
 def test_without_a_scheduler_a_report_has_the_parts_that_are_reachable(tmp_path):
+    """The command reads the record, the history and the log from disk, and asks the master.
+
+    An invalid setting such as `cluster-size: many` does not stop it.
+    """
     with closing(FileStore(tmp_path, "etcd-c")) as store:
         store.load()
         store.save(make.record())
@@ -77,6 +85,7 @@ def test_without_a_scheduler_a_report_has_the_parts_that_are_reachable(tmp_path)
 
 @pytest.mark.parametrize("mistake", ["master: 'zk://a:hunter2@b", "hunter2", "mastr: hunter2"])
 def test_a_report_names_a_malformed_line_and_uses_the_others(tmp_path, mistake, capsys):
+    """ "hunter2" stands for a password in the malformed line, so it must not be quoted."""
     (tmp_path / "etcd-mesos-scheduler.log").write_text("last words\n")
     files = report_without_scheduler(tmp_path, f"cluster-name: c\n{mistake}\nlog_dir: .\n")
     assert f"some settings: {tmp_path}/s.yaml:2: " in files["missing.txt"]

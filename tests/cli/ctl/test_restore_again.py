@@ -23,6 +23,11 @@ from tests.cluster.backed_up import name_at
 def test_restore_with_wait_attaches_to_a_restore_that_is_already_in_progress(
     story, arguments, next_directives, status, message
 ):
+    """`story` leaves a restore in progress, and `next_directives` complete it or make it fail.
+
+    "damaged 60" reports that the newest backup is damaged.  A completed restore names the backup
+    that undoes it.  The command only follows, and sends no request.
+    """
     streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
     command = [*CTL, "restore", "-wait", *arguments]
     with (
@@ -42,6 +47,7 @@ def test_restore_with_wait_attaches_to_a_restore_that_is_already_in_progress(
 
 @pytest.mark.parametrize("argument", [name_at(60), "-at=5", "-without-leased"])
 def test_wait_is_refused_while_a_different_restore_is_in_progress(argument):
+    """A restore of BACKUP is in progress.  Each argument asks for another backup or option."""
     with (
         cluster_after(RESTORE_STARTED) as cluster,
         pytest.raises(Refused, match=f"{BACKUP} is already in progr"),
@@ -50,6 +56,10 @@ def test_wait_is_refused_while_a_different_restore_is_in_progress(argument):
 
 
 def test_restoring_the_same_backup_twice_prints_a_warning(capsys):
+    """BACKUP has already been restored once, and `name_at(60)` is another backup.
+
+    Both prompts are answered with "n", so only the command with -yes sends a request.
+    """
     with cluster_after(RESTORED) as cluster:
         _, other_screen = run_on_terminal(
             cluster.environment, f"restore {name_at(60)} -over-living"

@@ -39,12 +39,21 @@ LOCK, CHANGED_LOCK = (Entry(key=b"k", value=value, lease=7) for value in (b"a", 
 def test_leased_keys_are_classified_as_overwritten_deleted_or_created(
     backup, present, effect, effect_without_leased
 ):
+    """All entries are the same key: LOCK has a lease, and CHANGED_… has another value.
+
+    The effect is what restoring `backup` does to the `present` keys.  It is "" if no leased key
+    changes.  With `without_leased`, the backup's leased keys are left out.
+    """
     for without_leased, expected in (False, effect), (True, effect_without_leased):
         changes = leased_changes(backup, present, without_leased=without_leased)
         assert "".join(name for name, keys in changes.items() if keys.count) == expected
 
 
 def test_an_overwritten_lock_is_listed_ahead_of_thousands_of_other_leased_keys():
+    """The restore would overwrite the lock "k", and delete 5000 other leased keys.
+
+    Each group has a heading line, and lists at most 20 keys.
+    """
     events = [Entry(key=b"event\xff\n%05d" % n, value=b"", lease=1) for n in range(5000)]
     lines = list(
         describe_leased_changes(
@@ -64,6 +73,11 @@ def warning_for_ttls(*ttls):
 
 
 def test_the_warning_never_understates_how_long_a_lock_may_have_two_holders():
+    """`warning_for_ttls` creates one lock for each TTL in seconds, and numbers them from 1.
+
+    The warning names the longest TTL and its key.  With more than MAX_LEASES leases, no TTL is
+    read.
+    """
     assert warning_for_ttls() == warning_for_ttls(0) == ""
     assert "two holders for up to 3601s" in warning_for_ttls(15, 3601, 0)
     assert warning_for_ttls(15, 3601, 0).endswith(r"lock\n2")
@@ -84,6 +98,7 @@ def test_the_dry_run_and_the_prompt_warn_that_a_lock_may_get_two_holders(story, 
 
 
 def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
+    """The test scheduler cannot read backups, and the dry run has no token."""
     with cluster_after(BACKED_UP) as cluster:
         _, screen = run_on_terminal(cluster.environment, "restore -over-living")
         del cluster.environment["ETCD_MESOS_TOKEN"]
@@ -99,11 +114,16 @@ def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
 def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set(
     story, without_leased
 ):
-    """Older schedulers refuse a record that has the field."""
+    """Older schedulers refuse a record that has the field.
+
+    The restore of a lost cluster is stored in `record.reseed`, and that of a running one in
+    `record.restore`.
+    """
     with cluster_after(story) as cluster:
         ctl.run(
             ["restore", "-over-living", f"-without-leased={without_leased}"], cluster.environment
         )
+        # Advance the restore until the scheduler has saved its restore point.
         cluster.play(
             "tick 1\n" + ("checked 60" if story == LOST else FINISH_RESTORE.split("report")[0])
         )
@@ -115,6 +135,7 @@ def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set
 
 
 def test_the_option_to_drop_leased_keys_is_refused_if_the_scheduler_is_too_old(capsys):
+    """The stub scheduler describes its restore operation without the parameter `without_leased`."""
     restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
     responses = {
         "/stats": {"role": "leader", "why": ""},

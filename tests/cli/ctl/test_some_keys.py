@@ -73,6 +73,7 @@ def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
 def test_a_prefix_restore_warns_and_continues_if_it_cannot_take_a_backup_first(
     tmp_path, capsys, changes, reason
 ):
+    """`changes` alters the stub scheduler's status.  The command has no token in any case."""
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
         url = cluster.members[0].client_url
         run_etcdctl = partial(etcdctl, "3.5.30", url)
@@ -114,6 +115,7 @@ def test_an_s3_backup_url_is_read_from_the_schedulers_s3_endpoint_by_default():
 
 
 def test_an_s3_backup_url_is_read_from_the_restore_s3_endpoint_if_one_is_set():
+    """The scheduler writes backups to west but restores from east.  A flag overrides both."""
     backups = {"s3_endpoint": "http://west", "restore_s3_endpoint": "http://east"}
     with closing(
         Server({"/stats": {"role": "leader", "why": ""}, "/v1/backups": backups})

@@ -55,6 +55,7 @@ tick 3"""
 
 
 def test_volumes_are_reported_as_unknown_if_the_scheduler_has_no_stored_state(capsys):
+    """In the first story, the scheduler starts and finds no stored record."""
     assert ctl_output(capsys, "start\nrecord none", "volumes").startswith("the volumes are unknown")
     assert ctl_output(capsys, HEALTHY, "volumes").startswith("no persistent volumes")
 
@@ -65,7 +66,7 @@ def test_status_fits_the_terminal_width_and_respects_no_color():
         coloured = ctl_terminal_output(flag, "status")
         plain = ctl_terminal_output(flag, "status", NO_COLOR="1")
         narrow = ctl_terminal_output(flag, "status", NO_COLOR="1", columns=50)
-    assert "\x1b[33m" in coloured
+    assert "\x1b[33m" in coloured  # yellow
     assert re.sub(r"\x1b\[\d*m", "", coloured) == plain
     assert "etcd-2 is dead" in plain
     assert max(map(len, plain.splitlines())) <= 80
@@ -73,7 +74,10 @@ def test_status_fits_the_terminal_width_and_respects_no_color():
 
 
 def test_a_command_that_status_wraps_over_several_lines_can_still_be_pasted():
-    """A badly wrapped command would start etcd with the wrong arguments."""
+    """During a move-out, the status shows the etcd command that starts the external member.
+
+    A badly wrapped command would start etcd with the wrong arguments.
+    """
     with serve_admin_after(MOVES_OUT) as address:
         output = ctl_terminal_output(f"-admin={address}", "status", NO_COLOR="1", columns=60)
         command = Connection(address).get("status")["outside"]["start"]
@@ -94,7 +98,7 @@ def test_a_narrow_table_keeps_urls_whole_and_hosts_distinct():
 
 
 def test_piped_status_is_neither_wrapped_nor_coloured(capsys):
-    """Scripts search these lines."""
+    """Scripts search these lines.  In ONE_DEAD, the task of etcd-2 has failed."""
     lines = ctl_output(capsys, ONE_DEAD, "status").splitlines()
     assert re.fullmatch(r"c: at risk since .*  Clients can write: 2 of 3 members up\.", lines[0])
     assert lines[1] == "Now: replacing a member, step 1 of 6: remove etcd-2; then find an agent"
@@ -119,9 +123,11 @@ def test_status_reports_the_cluster_as_down_during_a_nospace_alarm(capsys):
 
 
 def test_possible_data_loss_is_shown_first_by_the_status_and_explain_commands(capsys):
+    """The cluster is healthy after a reseed at revision 70, which no operator has acknowledged."""
     model, now = model_and_time_after(HEALTHY)
     record = evolve(model.record, reseeds=(evolve(RESEEDED, unacknowledged=True),))
     with serve_admin_for_models([(evolve(model, record=record), now)]) as address:
+        # The status is not green.
         assert "\x1b[32m" not in ctl_terminal_output(f"-admin={address}", "status")
         for command in ("status", "explain"):
             ctl.run([f"-admin={address}", command], {})
@@ -131,7 +137,11 @@ def test_possible_data_loss_is_shown_first_by_the_status_and_explain_commands(ca
 
 @pytest.mark.parametrize(("previous_state", "day"), [("healthy", 1), ("down", 2), ("unknown", 2)])
 def test_a_scheduler_failover_does_not_reset_healthy_since(capsys, previous_state, day):
-    """Each scheduler logs its first verdict, even if nothing has changed."""
+    """Each scheduler logs its first verdict, even if nothing has changed.
+
+    The history has `previous_state` on January 1, and "healthy" on January 2 and 3.  The status
+    must show the first day of the unbroken healthy period.
+    """
     events = EventLog()
     events.add(HistoryEntry(kind=HistoryKind.AVAILABILITY, text="a damaged entry"), 0.0)
     for number, state in enumerate((previous_state, "healthy", "healthy"), 1):
@@ -146,7 +156,11 @@ def test_a_scheduler_failover_does_not_reset_healthy_since(capsys, previous_stat
 
 
 def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
-    """The scheduler was suspended while the outage ended, so its length is an upper bound."""
+    """The outage starts at 60 s, and "healthy" follows at 385 s, which is 5m25s later.
+
+    The state in between is unknown, so that length is an upper bound.  An incident has the ID of
+    its first event, here the second in the log.
+    """
     events, start = EventLog(), datetime(2026, 1, 1, tzinfo=UTC)
     for seconds, state in ((0, "healthy"), (60, "down"), (70, "unknown"), (385, "healthy")):
         at = start + timedelta(seconds=seconds)
@@ -174,6 +188,7 @@ def test_incidents_prints_a_summary_and_with_an_id_also_the_events(capsys):
 
 
 def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
+    """The admin interface serves the last of `models`, so appending one makes etcd-2 die."""
     models = [model_and_time_after(HEALTHY)]
     program = [sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()"]
     with serve_admin_for_models(models) as address:
@@ -181,6 +196,7 @@ def test_piped_watch_prints_the_full_status_once_and_then_only_changes():
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             full_status = [process.stdout.readline() for _ in range(10)]
             models.append(model_and_time_after(ONE_DEAD))
+            # Each line of a change begins with a time, which is cut off here.
             changes = [process.stdout.readline().split(" ", 1)[1] for _ in range(4)]
             process.kill()
     assert full_status[0].startswith("c: healthy since ")
@@ -276,11 +292,16 @@ def test_wait_healthy_succeeds_or_times_out_with_the_reason(capsys):
     ],
 )
 def test_wait_healthy_keeps_waiting_and_says_why(capsys, story, state):
+    """The stories have a NOSPACE alarm, fsyncs of 300 ms, or a member that applies no entries.
+
+    In SEED_SERVES, the first member of a reseed serves, but the reseed is not complete.
+    """
     with pytest.raises(WaitTimeout, match=rf"not healthy within \S+: {state}"):
         ctl_output(capsys, story, "wait", "healthy", "-timeout=1ms")
 
 
 def test_the_progress_line_of_etcd_mesos_local_names_the_phase_once():
+    """In SEED_SERVES, a reseed is in progress, and its explanation starts with the phase."""
     assert (
         status_line(v1.status(*model_and_time_after(HEALTHY)), ": ")
         == "healthy: all 3 members are healthy"
@@ -291,6 +312,7 @@ def test_the_progress_line_of_etcd_mesos_local_names_the_phase_once():
 
 
 def test_wait_healthy_ignores_a_problem_that_does_not_affect_clients(capsys):
+    """An operator has added the member x directly in etcd, and the scheduler only reports it."""
     story = "given healthy\nby-hand add x started\ntick 12"
     output = ctl_output(capsys, story, "wait", "healthy", "-timeout=1ms")
     assert output.startswith("all 3 members are healthy; ")
@@ -303,6 +325,7 @@ def test_explain_does_not_call_a_cluster_healthy_while_it_refuses_writes(capsys)
 
 
 def test_status_says_why_a_restore_was_abandoned_instead_of_announcing_a_new_cluster(capsys):
+    """A new cluster should start from the latest backup (100 s old), which turns out damaged."""
     story = "given connected backups=yes restore-from=latest\ntick 0.1\ndamaged 100"
     next_step = ctl_output(capsys, story, "status").splitlines()[1]
     assert "is damaged" in next_step
@@ -310,6 +333,10 @@ def test_status_says_why_a_restore_was_abandoned_instead_of_announcing_a_new_clu
 
 
 def test_wait_prints_a_reseed_countdown_only_once(capsys):
+    """Quorum is lost, and the status counts down to a reseed, more than 200 s ahead.
+
+    The scheduler's clock runs during the 3 s of the wait, so the number changes between polls.
+    """
     no_leader = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
     majority_lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
     model, model_time = model_and_time_after(f"{no_leader}\n{majority_lost}")
@@ -326,7 +353,10 @@ def test_wait_prints_a_reseed_countdown_only_once(capsys):
 
 
 def test_members_are_listed_as_external_after_the_cluster_has_moved_out_of_mesos(capsys):
-    """The record and the tasks are gone, but the cluster still runs."""
+    """The story replaces all members with the external members x, y and z.
+
+    The record and the tasks are gone, but the cluster still runs.
+    """
     script = Path(__file__).parents[2] / "cluster" / "scripts" / "move_out.txt"
     story = "\n".join(
         directives
@@ -334,12 +364,14 @@ def test_members_are_listed_as_external_after_the_cluster_has_moved_out_of_mesos
         if expected is not None
     )
     output = ctl_output(capsys, f"{story}\ntick 60", "members")  # they are no longer probed
+    # Compare the first and the third column.
     assert [line.split()[::2][:2] for line in output.splitlines()[1:]] == [
         [name, "outside"] for name in "xyz"
     ]
 
 
 def test_endpoints_lists_serving_members_and_fails_if_there_are_none(capsys):
+    """In ONE_DEAD, the second member has failed.  In "given started", no etcd responds yet."""
     first, second, third = (f"http://10.0.0.{n}:31001" for n in (97, 98, 99))
     assert ctl_output(capsys, HEALTHY, "endpoints") == f"{first},{second},{third}\n"
     assert ctl_output(capsys, ONE_DEAD, "endpoints") == f"{first},{third}\n"

@@ -69,7 +69,10 @@ def test_ctl_finds_the_scheduler_that_is_registered_under_a_zookeeper_url(capsys
 
 
 def test_the_clusters_command_lists_every_cluster_registered_under_a_zookeeper_path(capsys):
-    """This includes clusters whose schedulers do not respond."""
+    """Two frameworks are registered, and the scheduler of etcd-d does not respond.
+
+    Each row is split into the cluster's name, its status and the rest.
+    """
     url = shared_servers(1).url(f"/ctl-{uuid.uuid4().hex}")
 
     def list_clusters():
@@ -92,7 +95,10 @@ def test_the_clusters_command_lists_every_cluster_registered_under_a_zookeeper_p
 
 
 def test_the_folders_of_many_clusters_share_one_zookeeper_session(tmp_path):
-    """A server accepts only 60 connections from one machine, which the schedulers also need."""
+    """A server accepts only 60 connections from one machine, which the schedulers also need.
+
+    Ten folders lead to one stub scheduler, which counts ZooKeeper's sessions whenever it is asked.
+    """
     url = shared_servers(1).url(f"/ctl-{uuid.uuid4().hex}")
     counts = []
 
@@ -141,6 +147,7 @@ def test_the_mesos_masters_zookeeper_path_is_refused_as_a_scheduler_address():
     parsed_url = ZooKeeperUrl.parse(shared_servers(1).url(f"/ctl-{uuid.uuid4().hex}"))
     with closing(ZooKeeperSession(parsed_url)) as session:
         session.send_request(lambda client: client.exists_async("/"), wait_seconds=60)
+        # A Mesos master registers itself with such a znode.
         session.make_path(f"{parsed_url.path}/json.info_0000000001")
         with pytest.raises(BadUsage, match="Mesos masters are registered there"):
             run_status(parsed_url)
