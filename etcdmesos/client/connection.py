@@ -346,6 +346,8 @@ class Connection:
         if detail := _error_detail(body):
             if status == http.client.BAD_REQUEST:
                 raise InvalidRequest(detail)
+            if detail.startswith("there is no /v1/operations/"):  # an unknown route
+                raise Refused(f"the scheduler at {address} is too old for {path}: upgrade it first")
             # After its own timeout, the scheduler may still accept the request.
             raise (NoAnswer if status == http.client.GATEWAY_TIMEOUT else Refused)(detail)
         try:

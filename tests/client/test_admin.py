@@ -207,3 +207,10 @@ def test_a_gateway_timeout_leaves_a_requests_outcome_unknown_but_a_rejection_doe
 
 def test_the_client_configs_repr_hides_the_token_and_the_zookeeper_password():
     assert TOKEN not in repr(ClientConfig(admin=f"zk://user:{TOKEN}@host:2181/etcd", token=TOKEN))
+
+
+def test_an_operation_that_the_scheduler_lacks_is_refused_with_the_advice_to_upgrade():
+    with cluster_and_client("given healthy") as (_, client):
+        refusal = "is too old for /v1/operations/future: upgrade it first"
+        with pytest.raises(Refused, match=refusal):
+            client.connection.post("future", {})

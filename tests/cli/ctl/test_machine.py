@@ -72,7 +72,7 @@ def test_a_machine_is_free_once_the_member_has_left_whatever_else_runs_there(
     marathon = framework(NO_SCHEDULER, web, web, id="fw-2", name="marathon")
     agents = [agent("a"), agent("d", framework_ids=["fw-1", "fw-2"])]
     assert blockers_on("host-d", master_responses(etcd_framework, marathon, agents=agents)) == []
-    assert sorted(mesos.issued_commands) == [
+    assert sorted(mesos.asked) == [
         *("/slaves", "/state-summary"),
         *("/tasks?framework_id=fw-1&limit=1", "/tasks?framework_id=fw-1&limit=10000"),
         "/tasks?framework_id=fw-2&limit=1",
@@ -89,7 +89,7 @@ def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, blo
         framework(stage.url, task_on("a")), agents=[agent("a", "10.0.0.1")]
     )
     assert blockers_on(machine, responses) == ["member etcd-1"]
-    assert "/slaves" not in mesos.issued_commands
+    assert "/slaves" not in mesos.asked
 
 
 def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
