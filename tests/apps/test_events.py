@@ -31,7 +31,10 @@ def assert_undisturbed(kubernetes, database):
 
 
 def test_applications_survive_the_replacement_of_all_members(etcd, assert_undisturbed):
-    """The applications follow the cluster when none of its first addresses is left."""
+    """kube-apiserver and Patroni follow the cluster when none of its first addresses is left.
+
+    `assert_undisturbed` checks that both work, and that PostgreSQL did not fail over.
+    """
     for member in etcd.members():
         etcd.ctl("replace", member)
         etcd.wait_until_healthy(without=[member])
@@ -39,7 +42,10 @@ def test_applications_survive_the_replacement_of_all_members(etcd, assert_undist
 
 
 def test_applications_survive_a_rolling_restart_of_etcd(etcd, assert_undisturbed):
-    """The applications work after the scheduler and every member have restarted."""
+    """kube-apiserver and Patroni work after the scheduler and every member have restarted.
+
+    `assert_undisturbed` also checks that PostgreSQL did not fail over.
+    """
     etcd.start("-etcd-option=snapshot-count=4321")
     etcd.ctl("rollout", "start", "-wait")
     etcd.wait_until_healthy()
@@ -49,8 +55,11 @@ def test_applications_survive_a_rolling_restart_of_etcd(etcd, assert_undisturbed
 
 
 def test_applications_work_while_a_follower_is_cut_off(etcd, assert_undisturbed):
-    """The applications work while the fault lasts.  Each member has a turn, so every connection
-    is affected, whichever member a proxy chose for it."""
+    """kube-apiserver and Patroni work while the fault lasts, and PostgreSQL does not fail over.
+
+    Each member has a turn, so every connection is affected, whichever member a proxy chose for it.
+    The scheduler is paused, so it repairs nothing.
+    """
     members = list(etcd.members())
     for index, member in enumerate(members):
         etcd.make_leader(members[index - 1])
@@ -62,7 +71,11 @@ def test_applications_work_while_a_follower_is_cut_off(etcd, assert_undisturbed)
 
 
 def test_applications_work_when_the_leaders_machine_vanishes(etcd, assert_undisturbed):
-    """The applications work before the member is replaced.  Each member has a turn as leader."""
+    """Each member becomes the leader, and its machine stops without closing any connection.
+
+    kube-apiserver and Patroni work before the paused scheduler replaces the member, and PostgreSQL
+    does not fail over.
+    """
     for member in etcd.members():
         etcd.make_leader(member)
         with etcd.paused():
@@ -109,7 +122,10 @@ def force_reseed(etcd, kubernetes, outage_is_noticed):
 
 
 def test_applications_recover_after_a_reseed(etcd, kubernetes, database):
-    """PostgreSQL is read-only while etcd has no quorum.  Then both applications recover."""
+    """Two of three members are destroyed, and the reseed waits until PostgreSQL has no primary.
+
+    Then kube-apiserver and Patroni both recover.
+    """
     database.configure(failsafe_mode=False)
     force_reseed(etcd, kubernetes, lambda: not database.primaries())
     kubernetes.assert_working()
@@ -117,21 +133,28 @@ def test_applications_recover_after_a_reseed(etcd, kubernetes, database):
 
 
 def test_failsafe_mode_keeps_the_postgresql_primary_during_a_reseed(etcd, kubernetes, database):
-    """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum."""
+    """With `failsafe_mode`, PostgreSQL keeps its primary even while etcd has no quorum.
+
+    The reseed waits until Patroni has logged that it relies on this mode.
+    """
     database.configure(failsafe_mode=True)
     database.assert_working()
     before, [primary] = database.state(), database.primaries()
     force_reseed(etcd, kubernetes, primary.will_log("leader because failsafe mode is enabled"))
     kubernetes.assert_working()
     database.assert_working()
+    # The primary, the timeline and PostgreSQL's processes are unchanged.
     assert database.state() == before
 
 
 def test_restoring_over_a_running_etcd_cluster_keeps_the_postgresql_primary(
     etcd, kubernetes, database
 ):
-    """Kubernetes forgets the newer objects.  The backup predates a switchover, but without its
-    lock the former primary stays a replica, even if it is the first to find the lock free."""
+    """The backup predates a switchover and the ConfigMap `newer`, which Kubernetes forgets.
+
+    -without-leased leaves out Patroni's old leader lock.  So the former primary stays a replica,
+    even if it is the first to find the lock free.
+    """
     database.configure(failsafe_mode=True)
     backup = etcd.back_up()
     kubernetes.server.create("newer")
@@ -143,6 +166,7 @@ def test_restoring_over_a_running_etcd_cluster_keeps_the_postgresql_primary(
     preview = etcd.ctl("restore", backup, "-over-living", "-without-leased", "-dry-run")
     assert "two holders for up to" in preview
     decided = replica.will_log("Cluster ID changed.*(following|promoted self)")
+    # Freeze the primary's proxy, so that the replica sees the restored cluster first.
     with suspended(primary.proxy.daemon.process.pid):
         etcd.ctl("restore", backup, "-over-living", "-without-leased", "-wait")
         until(decided, "the replica has seen the restored cluster")

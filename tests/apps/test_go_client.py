@@ -65,6 +65,11 @@ def cut_follower_off_from_its_peers(etcd):
 
 @pytest.mark.parametrize("stall", [freeze_leader, unplug_leader, cut_follower_off_from_its_peers])
 def test_short_stalls_reorder_no_write_and_cause_only_etcds_own_errors(etcd, routes, stall):
+    """Go clients write and take locks through the proxy and directly (`routes`).
+
+    Each stall lasts 2 to 6 s, less than etcd's timeout.  The proxy may reorder no more writes than
+    a direct connection, and no lock may have two holders.
+    """
     for number in range(STALLS):
         with stall(etcd):
             time.sleep(2 + 4 * number / (STALLS - 1))
@@ -75,6 +80,10 @@ def test_short_stalls_reorder_no_write_and_cause_only_etcds_own_errors(etcd, rou
 
 
 def test_the_client_repeats_the_lease_calls_that_a_killed_leader_has_lost(etcd, routes):
+    """Go clients write and take locks through the proxy and directly (`routes`).
+
+    A killed leader must not make a lease call fail through the proxy, or end a client's session.
+    """
     for _ in range(KILLS):
         leader = etcd.leader()
         pid = etcd.etcd_pid(leader)

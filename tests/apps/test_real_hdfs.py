@@ -54,6 +54,10 @@ class TestContract(BackupTargetContract):
 
 
 def test_a_file_is_read_from_another_replica_if_a_datanode_is_down(caplog):
+    """The module's fixture wrote /earlier/x.db, and then killed the DataNode STOPPED.
+
+    The NameNode still sends clients to that DataNode first.
+    """
     caplog.set_level("INFO", "etcdmesos")
     assert read(target("/earlier"), "x.db") == b"three replicas"
     assert f"DataNode {STOPPED}:9864" in caplog.records[0].reason
@@ -74,6 +78,10 @@ def test_safe_mode_is_reported_as_a_temporary_failure(hdfs, path):
     ids=["group", "acl"],
 )
 def test_backups_are_private_until_they_are_shared_as_the_manual_says(hdfs, path, commands):
+    """`target(path, user)` accesses HDFS as that user, by default as the owner `etcd`.
+
+    The user `reader` is in the group `readers`.  Sharing covers both old and new files.
+    """
     target(path).below("old.log").write("1.seg", b"data")
     with pytest.raises(Withheld, match="Permission denied"):
         read(target(path, "reader").below("old.log"), "1.seg")

@@ -40,7 +40,13 @@ def violations_of(logs=(LOG, LOG), answers=(*WRITES, READ), watches=(LOG[1:4],),
 
 
 def test_a_correct_history_has_no_violations():
+    """The log writes the values "2" to "7" at revisions 2 to 7, to the keys k0 and k1 in turn.
+
+    An Answer is (is a write, key, value, start, end, cluster, revision).
+    """
+    # Two writes got no response.  The log lacks the first and has the second, and both are valid.
     unknown = (Answer(True, "k0", "never", 2.0), Answer(True, "k1", "7", 2.0))
+    # A read at revision 1 finds no value yet.
     before_any = Answer(False, "k0", "", 1.0, 1.1, 1, 1)
     assert violations_of(answers=(*WRITES[:-1], READ, before_any, *unknown)) == ""
 
@@ -73,6 +79,11 @@ def test_a_correct_history_has_no_violations():
     ],
 )
 def test_checker_reports_each_deliberate_inconsistency_in_a_client_history(broken, message):
+    """Each case breaks one part of a correct history: the members' logs, the answers or a watch.
+
+    LOG writes the values "2" to "7" at revisions 2 to 7, to k0 and k1 in turn, and WRITES
+    acknowledges them.  READ gets "6" from k0 at revision 7.
+    """
     assert message in violations_of(**broken)
 
 
@@ -84,6 +95,12 @@ def test_checker_reports_each_deliberate_inconsistency_in_a_client_history(broke
 def test_checker_detects_a_lost_write_even_after_etcd_compacted_its_history(
     remaining, is_consistent
 ):
+    """LOG has revisions 2 to 7, which write k0 and k1 in turn.
+
+    etcd-2 is compacted at revision 5.  It must still have each key's last change up to then
+    (revisions 4 and 5), and all later ones: LOG[2:].
+    """
+    # An Excerpt is (member, compacted revision, last revision, changes).
     excerpts = [Excerpt("etcd-1", 0, 6, LOG[:5]), Excerpt("etcd-2", 5, 7, remaining)]
     history = History(1, {"etcd-2": join_excerpts(excerpts)}, excerpts=excerpts)
     assert any(violations([history], WRITES, [(1, LOG)], FaultLog(100))) is not is_consistent
@@ -105,6 +122,10 @@ READ_LATER = Answer(False, "k0", "6", 20.0, 20.1, 1, 9)
     ids=["in time", "early", "never"],
 )
 def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, message):
+    """A lease of 5 s was last renewed at second `kept`, and a read sees its key gone at second
+    20.1.  That is in time after a renewal at 15, and 0.9 s early after one at 16.  LEASED is the
+    key's write and its deletion, so LEASED[:1] never deletes it.
+    """
     answers = (*WRITES, READ_LATER)
     reported_text = violations_of(([*LOG, *log],), answers, leases=[Lease(1, "leased-1", 5, kept)])
     assert (message in reported_text) if message else reported_text == ""
@@ -112,6 +133,10 @@ def test_checker_rejects_a_lease_that_expires_early_or_never(log, kept, message)
 
 @pytest.mark.parametrize(("last_renewal", "reported"), [(19, False), (25, True), (31, False)])
 def test_checker_reports_a_lost_lease_unless_a_fault_can_explain_it(last_renewal, reported):
+    """A lease of 10 s was lost, and there was no fault between seconds 20 and 40.
+
+    The loss is a violation only if the whole TTL after the last renewal lies in that period.
+    """
     held = [Lease(1, "leased-1", 10, last_renewal)]
     assert any(leases_lost_without_fault(held, [(20, 40)])) is reported
 
@@ -174,6 +199,10 @@ ACCEPTED = {
 
 @pytest.mark.parametrize("case", ACCEPTED)
 def test_checker_accepts_data_loss_that_the_injected_faults_justify(case):
+    """A new cluster replaces the old one, and lacks the acknowledged revisions 6 and 7.
+
+    In each case of ACCEPTED, no reachable copy had those writes, or the operator rolled back.
+    """
     assert violations_after_replacement(**ACCEPTED[case]) == ""
 
 
@@ -241,13 +270,23 @@ REJECTED = {
 
 @pytest.mark.parametrize("case", REJECTED)
 def test_checker_rejects_a_needless_or_inconsistent_replacement_of_the_cluster(case):
+    """A new cluster replaces the old one.
+
+    Each case of REJECTED has a history and its violation.  Either no fault justifies the
+    replacement, or the new cluster lacks writes that a reachable copy had, or its history
+    contradicts the old one.
+    """
     history, message = REJECTED[case]
     assert message in violations_after_replacement(**history)
 
 
 @pytest.mark.parametrize(("held", "message"), [(3, ""), (7, "revisions 4 to 5, which c/data held")])
 def test_a_write_that_survived_one_reseed_must_survive_the_next(held, message):
-    """Revisions 6 and 7 were excused the first time, and do not count again."""
+    """The first reseed keeps revisions up to 5, and the second only those up to 3.
+
+    That is a violation if the second survivor, on host c, `held` more.  Revisions 6 and 7 were
+    excused the first time, and do not count again.
+    """
     last = Change(4, "k0", "third")
     logs = (LOG, FORKED, [*LOG[:2], last])
     histories = [History(number, {"a watch": log}) for number, log in enumerate(logs, 1)]
@@ -256,6 +295,7 @@ def test_a_write_that_survived_one_reseed_must_survive_the_next(held, message):
         acknowledged_write(NEXT, 2, begun=200.0),
         acknowledged_write(last, 3, begun=400.0),
     )
+    # The reseed timeout is 100 s.  Both faults destroy etcd-1 and etcd-2 ("12").
     fault_log = FaultLog(100, [MAJORITY_LOST, fault("12", copy_on("c", held), at=210.0)])
     reported_text = " ".join(violations(histories, answers, (), fault_log))
     assert (message in reported_text) if message else reported_text == ""

@@ -21,6 +21,8 @@ FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lo
 @pytest.mark.timeout(900)
 def test_a_one_minute_chaos_run_passes_the_consistency_checks():
     """The clients send few requests, because requests take most of the CPU time."""
+    # The arguments are the minutes, the seed, the seconds between faults, a client's pause in
+    # seconds, and the faults.
     command = [sys.executable, "-m", "tests.chaos.driver", "1", "3454", "10", "0.2", FAULTS]
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout + result.stderr
@@ -39,6 +41,9 @@ def test_a_one_minute_chaos_run_passes_the_consistency_checks():
 @pytest.mark.real
 @pytest.mark.timeout(900)
 def test_a_member_with_a_flipped_byte_is_reported_and_replaced() -> None:
+    """The driver exits with 1 if the scheduler never reports the corrupt member."""
+    # The arguments are the minutes, the seed, the seconds between faults, a client's pause in
+    # seconds, and the only fault.
     command = [sys.executable, "-m", "tests.chaos.driver", "0.1", "3454", "6", "0.2", FLIP]
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stdout + result.stderr

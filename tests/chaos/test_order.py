@@ -23,11 +23,19 @@ def late_writes_when_applied(*applied, cluster=1):
 
 
 def test_a_failed_write_is_late_only_if_it_is_applied_after_the_next_one():
+    """A client's write of "old" fails after 2 s, and its next write, "new", is acknowledged.
+
+    The arguments are the values that etcd applied, in order.
+    """
     assert late_writes_when_applied("new", "old") == [write_failing_after(2.0)]
     assert late_writes_when_applied("old", "new") == late_writes_when_applied("new") == []
 
 
 def test_the_revisions_of_different_clusters_are_not_compared():
+    """Cluster 1 applies the failed write "old" after "new", which would make it a late write.
+
+    But cluster 2 acknowledged "new", so that revision says nothing about the order.
+    """
     assert late_writes_when_applied("new", "old", cluster=2) == []
 
 
@@ -38,6 +46,10 @@ def test_the_revisions_of_different_clusters_are_not_compared():
 def test_the_proxy_may_not_fail_such_writes_early_more_often_than_the_members_do(
     proxied, direct, is_violation
 ):
+    """Each number is a write that was applied late, and gives the seconds after which it failed.
+
+    Only failures before etcd's own timeout of 7 s count, so 7.1 is ignored on both routes.
+    """
     violations = order_violations(
         [*map(write_failing_after, proxied)], [*map(write_failing_after, direct)]
     )
@@ -46,9 +58,11 @@ def test_the_proxy_may_not_fail_such_writes_early_more_often_than_the_members_do
 
 @pytest.mark.real
 def test_a_lock_client_reports_only_the_deletion_of_a_key_that_it_holds(tmp_path):
+    """Two clients compete for one lock, and report nothing until the test deletes its keys."""
     with etcd_cluster(VERSIONS[-1], 1, tmp_path) as cluster:
         url = cluster.members[0].client_url
         access = Access(lambda: [url])
+        # The last arguments are a seed, the pause between requests in seconds, and the lock's name.
         clients = [LockClient(f"m{n}", access, "1", 0.02, "lock") for n in range(2)]
 
         def is_reported_after_deletion():

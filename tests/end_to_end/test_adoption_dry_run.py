@@ -15,6 +15,11 @@ from tests.support.waiting import LIMIT
 def test_the_dry_run_lists_what_blocks_an_adoption_and_the_operator_can_override_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The external member `m` has a quota of 8 GiB and trusts only the CA `old`.
+
+    The scheduler would give new members a smaller quota and certificates from the CA `new`.
+    -adopt-accept turns both blockers into notes.
+    """
     options, tls_identity = old_tls(tmp_path)
     new_ca(tmp_path, "new")
     for key in tmp_path.glob("*.key"):

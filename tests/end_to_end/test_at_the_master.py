@@ -42,10 +42,10 @@ def test_a_wrong_mesos_user_can_be_corrected_by_a_restart(tmp_path: Path) -> Non
 
 
 def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path: Path) -> None:
-    """Mesos rejects the new principal, so the scheduler continues without it.
+    """The master rejects a principal for a known framework, so the scheduler continues without one.
 
-    It takes effect once the master restarts while the agents are down, and the master may then
-    require it.
+    The principal takes effect once the master restarts while the agents are down.  The master may
+    then require authentication.
     """
     credentials, secret = tmp_path / "credentials.json", tmp_path / "secret"
     accounts = [{"principal": "etcd", "secret": "hush"}]
@@ -65,6 +65,7 @@ def test_a_running_cluster_gets_a_principal_without_restarting_members(tmp_path:
         first.kill()
         second = stand.start_scheduler(*principal_flags)
         wait_until_healthy(second)
+        # This finding says that the principal is not in effect yet.
         assert second.findings() == ["principal"]
         for agent in apache_mesos.agents:
             agent.kill()
@@ -110,9 +111,10 @@ def documented_acls() -> str:
 
 
 def test_the_documented_acls_suffice_to_start_discover_and_uninstall(tmp_path: Path) -> None:
-    """The uninstall also destroys the volume.
+    """The ACLs give the scheduler (`etcd`) only the permissions in docs/guide/mesos.md.
 
-    Discovery without credentials fails with an error that names the Python argument to set.
+    An application (`shop`) may only view frameworks and tasks.  Discovery without credentials fails
+    with an error that names the Python argument to set.
     """
     credentials, secret = tmp_path / "credentials", tmp_path / "secret"
     accounts = [{"principal": name, "secret": "hush"} for name in ("etcd", "shop")]

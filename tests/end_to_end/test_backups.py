@@ -59,12 +59,14 @@ def test_backups_are_taken_verified_and_reported_without_leaking_secrets(
 ) -> None:
     """The first backup is automatic, and the second is requested.
 
-    A rejected upload is reported, and the cluster stays healthy.
+    `server` is an HTTP backup target whose tokens are the secrets.  It later rejects one upload,
+    which is reported while the cluster stays healthy.
     """
     with local_cluster(tmp_path, *target_flags(tmp_path, server), version=version) as cluster:
         until(lambda: cluster.backups()["count"] == 1, "the first backup")
         write_keys(cluster, 7)
         output = cluster.ctl("backup", "now", "-wait")
+        # A new cluster is at revision 1, and each of the 7 keys adds one.
         assert output.endswith(" at revision 8\n")
         assert cluster.backups()["count"] == 2
         _assert_list_fetch_and_verify_work(cluster, server)
@@ -153,17 +155,21 @@ def test_killing_the_executor_during_a_backup_lists_no_partial_backup(
     with running_cluster(tmp_path, *target_flags(tmp_path, server), NO_CHANGE_LOG) as cluster:
         until(lambda: cluster.backups()["count"] == 1, "the first backup")
         [first] = _backup_names(cluster, server)
+        # The server stalls the next upload before its first byte.
         server.faults.stall_after = 0
         _start_backup(cluster)
         member = cluster.backups()["under_way"]["member"]
         destroy_members(tmp_path, member)
         until(lambda: cluster.backups()["failures_in_a_row"], "the backup has failed")
+        # End the stall.
         server.faults.free.set()
         assert _backup_names(cluster, server) == [first]
+        # Accept uploads again.
         server.faults.stall_after = -1
         until(lambda: cluster.stats()["phase"] == "healthy", "the cluster is healthy again")
         cluster.ctl("backup", "now")
         until(lambda: cluster.backups()["count"] > 1, "the next backup")
+        # The list has the newest backup first.
         assert _backup_names(cluster, server)[-1] == first
         for name in _backup_names(cluster, server):
             assert f"{name}.db" in server.stored()
@@ -185,15 +191,18 @@ def test_a_reseed_backs_up_both_the_survivor_and_the_new_cluster(
             lambda: cluster.backups()["count"] == 3,
             "the survivor and the new cluster are backed up",
         )
+        # The manifests are sorted oldest first.
         first, survivor, regrown = manifests(server)
         assert [manifest["survivor"] for manifest in (first, survivor, regrown)] == [
             False,
             True,
             False,
         ]
+        # A new cluster is at revision 1, and each of the 7 keys adds one.
         assert (survivor["member"], survivor["revision"]) == ("etcd-1", 8)
         assert survivor["cluster_id"] == first["cluster_id"] != regrown["cluster_id"]
         assert (survivor["generation"], regrown["generation"]) == (1, 2)
+        # A reseed raises the revision by at least a billion.
         assert regrown["revision"] > 1_000_000_000
         verify_output = cluster.ctl(
             "backup", "verify", *direct_access_flags(cluster, server), f"-backup={survivor['name']}"
@@ -206,9 +215,10 @@ def test_a_reseed_backs_up_both_the_survivor_and_the_new_cluster(
 def test_killing_the_scheduler_during_a_backup_lists_no_partial_backup(
     stage: str, tmp_path: Path, server: FileServer
 ) -> None:
-    """The scheduler is killed during the upload or its verification.
+    """The backup server stalls the upload ("sending") or its verification ("counting").
 
-    The previous backup is kept, and the next scheduler's backup succeeds despite any leftover file.
+    The scheduler is killed in that stage.  The previous backup is kept, and the next scheduler's
+    backup succeeds despite any leftover file.
     """
     with running_cluster(tmp_path, *target_flags(tmp_path, server), NO_CHANGE_LOG) as cluster:
         until(lambda: cluster.backups()["count"] == 1, "the first backup")

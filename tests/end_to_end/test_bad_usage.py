@@ -130,6 +130,7 @@ def test_a_work_dir_that_cannot_be_created_is_bad_usage() -> None:
 
 
 def test_the_executor_outside_mesos_names_the_missing_variables() -> None:
+    """The executor starts without the MESOS_* environment variables that an agent would set."""
     assert "MESOS_" in usage_error_of("etcd-mesos-executor")
 
 

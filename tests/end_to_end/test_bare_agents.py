@@ -55,7 +55,10 @@ def assert_survives_loss_of(cluster: RealCluster, count: int) -> None:
 @pytest.mark.parametrize("kind", ["debian-11", "busybox"])
 @pytest.mark.parametrize("program", ["scheduler", "proxy", "ctl"])
 def test_programs_start_in_a_bare_root_file_system(root_file_systems, tmp_path, kind, program):
-    """Schedulers and proxies may run on hosts that are as old as the agents."""
+    """Each program prints its help in a chroot that has only a bare Debian 11 or busybox.
+
+    Schedulers and proxies may run on such hosts too.
+    """
     root = tmp_path / "root"
     create_bare_root(root_file_systems / kind, root)
     shutil.copy(BIN / f"etcd-mesos-{program}", root)
@@ -68,9 +71,9 @@ def test_programs_start_in_a_bare_root_file_system(root_file_systems, tmp_path, 
 def test_a_cluster_heals_reseeds_and_restores_on_agents_without_python(
     root_file_systems, require_visible_sandboxes, tmp_path
 ):
-    """The cluster uses TLS.
+    """Each agent runs its tasks in a root file system with only a bare Debian 11 or busybox.
 
-    It loses one member, the scheduler, a majority, and then all members.
+    The cluster uses TLS.  It loses one member, the scheduler, a majority, and then all members.
     """
     (tmp_path / "credentials").write_text(f"{TOKEN}\n{UPLOAD_TOKEN}\n")
     kinds = ("debian-11", "busybox", "debian-11", "busybox")
@@ -109,9 +112,11 @@ def test_a_cluster_heals_reseeds_and_restores_on_agents_without_python(
 def test_status_names_the_sandboxes_that_hold_inaccessible_member_data(
     root_file_systems, require_visible_sandboxes, tmp_path
 ):
-    """After a power cut, the operator can copy the data from those sandboxes.
+    """Executors run in a separate root file system, from which earlier sandboxes are invisible.
 
-    Once the agents start executors without an image, the members restart with that data.
+    After a power cut, the members therefore cannot find their data, and the status says where it
+    is.  Once the agents start executors in the host's file system, the members restart with that
+    data.
     """
     images = {
         n: create_bare_root(root_file_systems / "busybox", tmp_path / f"image{n}") for n in range(3)

@@ -66,17 +66,20 @@ LONG = {
     [pytest.param(n, marks=pytest.mark.long if n in LONG else ()) for n in SMALLEST_ARGUMENTS],
 )
 def test_a_benchmark_prints_its_figures(name):
+    """bench/`name`.py runs with its smallest settings, exits with 0, and prints a number."""
     assert_prints_figures(name)
 
 
 @pytest.mark.long
 def test_the_backup_benchmark_runs_with_webhdfs(monkeypatch):
+    """bench/backup.py runs with its smallest settings, exits with 0, and prints a number."""
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     assert_prints_figures("backup", "-webhdfs")
 
 
 @pytest.mark.long
 def test_the_disruption_benchmark_runs_with_the_production_workload():
+    """bench/disruption.py runs one short scenario, exits with 0, and prints a number."""
     flags = "-production", "-keys=1000", "-seconds=2", "-only=distant-member"
     assert_prints_figures("disruption", *flags)
 
@@ -96,4 +99,5 @@ def assert_prints_figures(name, *flags):
 
 
 def test_every_benchmark_script_is_covered_by_a_test():
+    """The tests above run each script in SMALLEST_ARGUMENTS.  HELPER_MODULES are only imported."""
     assert {path.stem for path in BENCH.glob("*.py")} == SMALLEST_ARGUMENTS.keys() | HELPER_MODULES

@@ -30,7 +30,8 @@ SHORTEST_LIFETIME = ("-certificate-lifetime=2m", "-failover-timeout-seconds=1")
 def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> None:
     """All members renew their client and peer certificates without a restart or a failed write.
 
-    That does not reload their CA certificate, so the next scheduler warns about its expiry.
+    SHORTEST_LIFETIME causes a renewal every 47 s.  A renewal does not reload the CA certificate,
+    which expires in a day, so the next scheduler warns about that.
     """
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + DAY))
@@ -57,6 +58,7 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
                     pause=1.0,
                 )
         assert steady.failures + reconnecting.failures == []
+        # This client writes once a second, each time on a new connection.
         assert len(reconnecting.acknowledged) > 20 * renewals
         assert cluster.etcd_pids() == original_pids
         ca.install(tls.folder, ca.certificate(time.time() + 900 * DAY))
@@ -80,7 +82,11 @@ def test_certificates_are_renewed_under_a_writing_client(tmp_path, renewals) -> 
 def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
     tmp_path, remedy, size, flags
 ) -> None:
-    """The same members serve every acknowledged write.  An intermediate needs no restart."""
+    """The CA expires after 60 s, and the members' certificates expire with it.
+
+    The CA then gets a new certificate ("renewed", "intermediate") or also a new key ("replaced").
+    The same members serve every acknowledged write, and restart unless the CA is an intermediate.
+    """
     root, far_future = Ca("root"), time.time() + 900 * DAY
     ca, parents = root, []
     if remedy == "intermediate":
@@ -113,7 +119,10 @@ def test_a_valid_ca_recovers_a_cluster_whose_certificates_have_expired(
 def test_certificate_expiry_does_not_interrupt_clients_that_use_no_tls(
     tmp_path,
 ) -> None:
-    """The only member runs with -tls-optional, and is not restarted until the operator asks."""
+    """The CA expires after 45 s, and the only member serves plain HTTP (-tls-optional).
+
+    Loading the renewed CA needs a restart, so the scheduler waits until the operator requests it.
+    """
     ca = Ca("root")
     tls = Certificates.issued_by(tmp_path / "tls", ca, ca.certificate(time.time() + 45))
     with running_cluster(tmp_path, "-tls-optional", *tls.scheduler_flags, size=1) as cluster:

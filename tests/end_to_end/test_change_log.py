@@ -99,6 +99,11 @@ def revision_of(client: Any) -> int:
 def test_point_in_time_restores_match_the_source_cluster_exactly(
     tmp_path: Path, version: str, key: Key | None
 ) -> None:
+    """Three restore points are taken under load, around a new user, leader and scheduler.
+
+    A copy that is fetched for each point must have the source's keys, hash, leases and users.  The
+    cluster is then restored to the second point, and once more after it loses all members.
+    """
     with cluster_with_change_log(tmp_path, version, key) as cluster:
         with mixed_load_writer(cluster, name="first") as writer:
             restore_points = _create_restore_points(cluster, writer)
@@ -106,6 +111,7 @@ def test_point_in_time_restores_match_the_source_cluster_exactly(
         _assert_restores_to(cluster, writer, states[1])
         _assert_restores_after_total_loss(cluster, states[1])
         files = (tmp_path / "backups").rglob("*.seg")
+        # The log's segments show the written keys only if no `key` encrypts them.
         assert any(KEY_PREFIX.encode() in file.read_bytes() for file in files) == (key is None)
 
 

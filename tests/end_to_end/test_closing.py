@@ -114,6 +114,11 @@ def assert_restores_at_new_site(
 def test_a_read_only_cluster_is_restored_elsewhere_without_data_loss(
     tmp_path: Path, version: str
 ) -> None:
+    """`close` makes the cluster at the site "east" read-only, and stores its last write.
+
+    The sites "west" and "north" are restored from its backups, and lack no write.  East stays
+    closed across a scheduler restart, until `reopen`.
+    """
     with running_stand(tmp_path) as stand:
         old = start_site(stand, "east", version=version)
         old.wait_until_healthy()
@@ -151,6 +156,7 @@ def test_a_read_only_cluster_is_restored_elsewhere_without_data_loss(
 
             revision, keys = contents(old)
             assert revision == closure["revision"]
+            # Keys with a 2 s lease still exist, because a closed cluster expires no lease.
             assert any(key.startswith(EXPIRING_PREFIX) for key in keys)
             assert [finding["name"] for finding in old.stats()["findings"]] == ["closed"]
 
@@ -170,4 +176,5 @@ def test_a_read_only_cluster_is_restored_elsewhere_without_data_loss(
     # The move raised no page at either site, and no alert about missing writes.
     assert "etcd_mesos_last_restore_lossless 1.0" in scrapes[1]
     for page in scrapes:
+        # Assert that Prometheus' rules raise no alert for this page of metrics.
         assert_alerts(Job.unchanging(page, minutes=1))

@@ -31,6 +31,11 @@ def wait_for_drill(cluster, name=""):
 
 
 def test_a_corrupt_leader_is_taken_out_of_service_and_replaced_and_its_data_is_kept(tmp_path):
+    """One value is changed in the leader's database file, and the hash comparison finds it.
+
+    While the scheduler is paused, clients and backups avoid the member.  After `resume` the member
+    is replaced, but its executor and its database remain.
+    """
     flags = ("-compare-interval=2s",)
     with cluster_with_keys(tmp_path, *flags) as cluster:
         assert wait_for_drill(cluster)["hash_compared"]
@@ -68,6 +73,10 @@ def test_a_corrupt_leader_is_taken_out_of_service_and_replaced_and_its_data_is_k
     "version", [VERSIONS[0], pytest.param(VERSIONS[-1], marks=pytest.mark.long)]
 )
 def test_writes_resume_after_etcds_own_corruption_check_raises_an_alarm(tmp_path, version):
+    """One value is changed in a follower's database file, so etcd raises the CORRUPT alarm.
+
+    The alarm blocks all writes until the scheduler has removed the member and disarmed the alarm.
+    """
     flags = ("-etcd-option=experimental-corrupt-check-time=2s",)
     with cluster_with_keys(tmp_path, *flags, version=version) as cluster:
         wait_for_drill(cluster)
@@ -81,6 +90,10 @@ def test_writes_resume_after_etcds_own_corruption_check_raises_an_alarm(tmp_path
 
 
 def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
+    """A database entry is damaged between two backups, so etcd cannot start from the second.
+
+    A drill is a trial restore of a backup.  It marks that backup as failed, and -older skips it.
+    """
     with cluster_with_keys(tmp_path, size=1) as cluster:
         assert wait_for_drill(cluster)["passed"]
         good = cluster.back_up()
@@ -102,6 +115,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         drill_file = tmp_path / "backups" / "mycluster" / f"{bad}.drill"
         until(drill_file.exists, "the stored result")
         assert "does not restore" in json.loads(drill_file.read_text())["failure"]
+        # The empty name stands for a finding about the whole cluster.
         assert "" in cluster.scheduler.members_with_finding("drill")
         assert "etcd_mesos_last_drill_passed 0.0" in get(cluster.scheduler.admin, "/metrics")[1]
         listed = cluster.ctl("backup", "list")
@@ -110,6 +124,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         assert f"{bad} failed its restore drill" in cluster.ctl("backup", "verify", bad, status=1)
 
         # Another backup is taken at once, and has the same damage.
+        # The suffix -e2 marks a backup by the second scheduler (epoch 2).
         until(
             lambda: len(list(drill_file.parent.glob("*-e2.drill"))) == 1, "the next backup's drill"
         )
@@ -126,6 +141,7 @@ def test_restoring_a_lost_cluster_can_skip_a_corrupt_backup_for_an_older_one(tmp
     with cluster_with_keys(tmp_path, size=1) as cluster:
         wait_for_drill(cluster)
         good = cluster.back_up()
+        # etcd keeps serving with this damage, but cannot start from a later snapshot.
         break_entry(database_of(tmp_path, "etcd-1"), b"key-7")
         bad, before = cluster.back_up(), cluster.stats()
         cluster.destroy_all_members()

@@ -43,6 +43,11 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
 
 @needs_browser
 def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp_path):
+    """The operator picks a time before "a mistake" was written, and restores the cluster to it.
+
+    A leased key has changed since then, so the page asks for a second confirmation.  That key's
+    name contains HTML, which the page must show as text.
+    """
     flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
     flags += (f"-etcd-bin={binary('3.5.30')}", f"-backup-url=file://{tmp_path}/backups")
     with etcd_mesos_local(tmp_path, *flags) as daemon, browser(tmp_path / "profile") as window:
@@ -71,15 +76,18 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         with window.stopped_clock():
             window.click(".restore path")
             window.wait(ELEMENT_SHOWS.format("timeline"), status()["backups"]["newest"]["name"])
+            # Click at 70 % of the width of the period that the change log covers.
             window.click(".window rect", 0.7)
         put(url, "/key", "a mistake")
         call(url, "/v3/kv/put", {**lock, "value": to_base64("current")})
         window.press("Preview restore")
+        # Confirm with the cluster's name.
         window.fill("#action [pattern]", "c")
         window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
         window.press("Restore to a point in time")
         window.wait(ELEMENT_SHOWS.format("dialog"), "review the leased keys, then confirm again")
         assert window.texts(".leases code") == ["/key<b>lock</b>"]
+        # No restore has started yet.
         assert status()["restore"] is None
         window.save_screenshot(tmp_path / "leases.png")
         window.run("document.querySelector('[name=without_leased]').click()")
@@ -95,6 +103,11 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
 
 @pytest.mark.parametrize("method", ["renamed", "written over"])
 def test_the_dashboard_is_still_served_after_the_executable_is_replaced(tmp_path, method):
+    """The dashboard's files are packed in the scheduler's executable.
+
+    An upgrade replaces that file while the scheduler runs.  Here, the proxy's executable stands in
+    for the new version.
+    """
     installed, other = tmp_path / "etcd-mesos-scheduler", BIN / "etcd-mesos-proxy"
     shutil.copy(BIN / "etcd-mesos-scheduler", installed)
     with schedulers.stand_on_master(tmp_path, f"127.0.0.1:{free_port()}") as stand:

@@ -39,8 +39,11 @@ def running_tasks(stand: Stand) -> set[str]:
 
 
 def test_the_data_of_a_single_member_cluster_survives_a_full_disk(tmp_path: Path) -> None:
-    """etcd crashes again and again, a new scheduler takes over, and the agent restarts.  When space
-    is freed, the same task serves the same data."""
+    """etcd crashes again and again, a new scheduler takes over, and the agent restarts.
+
+    The agent would delete the sandbox at once if the task exited (IMMEDIATE_GC).  When space is
+    freed, the first task of etcd-1 (`etcd-1-1`) still serves the same data.
+    """
     work = tmp_path / "work"
     agent = {**IMMEDIATE_GC, "work_dir": str(work)}
     flags = ("-cluster-size=1", "-sandbox-disk-limit=256MB")
@@ -76,6 +79,7 @@ def test_the_data_of_a_single_member_cluster_survives_a_full_disk(tmp_path: Path
         scheduler.kill()
         scheduler = stand.start_scheduler(*flags)
         apache_mesos.agents[0].restart()
+        # An executor without data would fail its task after RESTARTS_MAX restarts.
         until(lambda: failed_starts() > RESTARTS_MAX, "the executor continues to retry")
         (disk / "filler").unlink()
         assert until(lambda: keys(url, PREFIX), "etcd serves") == ORDERS
@@ -111,8 +115,11 @@ def half_replayed_peer(peer_url: str, cluster_id: str) -> Iterator[None]:
 def test_crashed_members_restart_despite_a_peers_stale_member_list(
     tmp_path: Path,
 ) -> None:
-    """Two etcds crash while the third does not list them.  Both restart in their tasks, with the
-    writes that the third has missed."""
+    """Two etcds crash while a fake server on the third member's peer URL lists only itself.
+
+    An etcd answers like that while it replays its log.  Both crashed members must restart in their
+    tasks, with the writes that the third has missed.
+    """
     with (
         mesos(tmp_path / "mesos", agents=3, agent=IMMEDIATE_GC) as apache_mesos,
         stand_on_master(tmp_path, apache_mesos.master.address) as stand,

@@ -44,8 +44,11 @@ def last_line(output: str) -> str:
 
 @pytest.mark.long
 def test_planned_removals_and_a_defragmentation_fail_no_write(tmp_path: Path) -> None:
-    """The tcp front moves its clients first.  A leader transfer is left out, as etcd drops the
-    writes that arrive during it."""
+    """A proxy with -front=tcp moves its clients off a member before that member is affected.
+
+    The test transfers no leadership on purpose, because etcd drops the writes that arrive
+    meanwhile.
+    """
     with (
         local_cluster(tmp_path, "-agents=4") as cluster,
         running_proxy(cluster.stand.master, VERSION, "-front=tcp") as proxy,
@@ -95,6 +98,7 @@ def test_a_rollout_upgrades_etcd_in_place_despite_scheduler_kills(tmp_path: Path
             assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
+            # This scheduler has the newer etcd (VERSION), which is the tests' default.
             cluster = RealCluster(stand, "-etcd-option=snapshot-count=5000").start()
             assert [member["version"] for member in cluster.wait_until_healthy()["members"]] == [
                 OLD_VERSION
@@ -120,6 +124,7 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
     with running_stand(tmp_path) as stand:
         first = stand.start_scheduler(*flags, f"-etcd-bin={binary(OLD_VERSION)}")
         before = wait_until_healthy(first)["members"]
+        # `given` is what a task was launched with.  `executor` identifies the old executor.
         excluded, executor = before[0], stand.last_tasks()[0]["given"]["executor"]
 
         def versions() -> list[str]:
@@ -132,6 +137,7 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
             assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
+            # Without -etcd-bin, the scheduler has the newer etcd (VERSION).
             second = stand.start_scheduler(*flags)
             wait_until_healthy(second)
             second.ctl("rollout", "start")
@@ -156,6 +162,7 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
             after = wait_until_healthy(third)["members"]
             assert versions() == [VERSION] * 3
             assert excluded["hostname"] not in [member["hostname"] for member in after]
+            # Two members were updated in place, and the one on the excluded agent was replaced.
             assert (
                 len({member["id"] for member in before} & {member["id"] for member in after}) == 2
             )
@@ -238,6 +245,7 @@ def test_a_rollout_stops_when_the_new_etcd_does_not_start(tmp_path: Path) -> Non
             assert_writes_continue(proxy),
         ):
             first.daemon.end(signal.SIGTERM)
+            # This etcd prints its version, but fails to start with the message "out of order".
             second = stand.start_scheduler(*flags, f"-etcd-bin={broken_etcd(tmp_path)}")
             wait_until_healthy(second)
             second.ctl("rollout", "start")

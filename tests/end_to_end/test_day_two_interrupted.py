@@ -69,6 +69,10 @@ def voters(record: Any) -> list[str]:
 
 @real_mesos.needed
 def test_a_resize_completes_despite_scheduler_kills(tmp_path: Path) -> None:
+    """Three members grow to five, and the scheduler is killed whenever a member makes progress.
+
+    `cluster_under_load` asserts that a client keeps writing and loses no write.
+    """
     with cluster_under_load(tmp_path) as cluster:
         cluster.ctl("resize", "5")
         assert len(kill_schedulers_until(cluster, lambda record: len(voters(record)) == 5)) == 5
@@ -77,6 +81,10 @@ def test_a_resize_completes_despite_scheduler_kills(tmp_path: Path) -> None:
 
 @real_mesos.needed
 def test_the_leader_is_replaced_despite_scheduler_kills(tmp_path: Path) -> None:
+    """The scheduler is killed whenever a member makes progress, until three other members vote.
+
+    `cluster_under_load` asserts that a client keeps writing and loses no write.
+    """
     with cluster_under_load(tmp_path) as cluster:
         former = leader(cluster)["name"]
         cluster.ctl("replace", former)
@@ -88,6 +96,10 @@ def test_the_leader_is_replaced_despite_scheduler_kills(tmp_path: Path) -> None:
 
 @real_mesos.needed
 def test_an_agent_is_drained_despite_scheduler_kills(tmp_path: Path) -> None:
+    """The scheduler is killed whenever a member makes progress, until no member is on the agent.
+
+    `cluster_under_load` asserts that a client keeps writing and loses no write.
+    """
     with cluster_under_load(tmp_path) as cluster:
         agent = leader(cluster)["slaveID"]
         drain(cluster.stand.master, agent)
@@ -100,6 +112,10 @@ def test_an_agent_is_drained_despite_scheduler_kills(tmp_path: Path) -> None:
 
 @real_mesos.needed
 def test_a_machine_is_freed_for_maintenance_despite_scheduler_kills(tmp_path: Path) -> None:
+    """The scheduler is killed whenever a member makes progress, until the machine has no member.
+
+    The scheduler then accepts Mesos' inverse offer for the maintenance.
+    """
     with cluster_under_load(tmp_path) as cluster:
         moved = leader(cluster)
         machine = {"hostname": moved["hostname"], "ip": moved["host"]}
@@ -116,6 +132,10 @@ def test_a_machine_is_freed_for_maintenance_despite_scheduler_kills(tmp_path: Pa
 
 @real_mesos.needed
 def test_new_resources_and_constraints_roll_out_despite_scheduler_kills(tmp_path: Path) -> None:
+    """The scheduler is killed whenever a member makes progress, until the rollout is complete.
+
+    A task's `given` holds the settings with which it was launched.
+    """
     with cluster_under_load(tmp_path) as cluster:
         excluded_host = leader(cluster)["hostname"]
         restart_with_flags(
@@ -132,6 +152,10 @@ def test_new_resources_and_constraints_roll_out_despite_scheduler_kills(tmp_path
 
 @real_mesos.needed
 def test_a_rollout_is_undone_despite_scheduler_kills(tmp_path: Path) -> None:
+    """The rollout of a new CPU limit is undone after it has changed one member.
+
+    The scheduler is then killed whenever a member makes progress, until the undo is complete.
+    """
     with cluster_under_load(tmp_path) as cluster:
 
         def cpus() -> list[str]:
@@ -164,6 +188,7 @@ def test_pausing_the_scheduler_during_a_resize_adds_no_further_members_until_res
         )
         cluster.ctl("pause")
         count_at_pause = len(members())
+        # Kill schedulers until no member is joining or leaving.  `voters` is empty before that.
         kill_scheduler_at_each_step(cluster, voters, min_kills=0)
         until(lambda: cluster.stats()["phase"] == "paused", "the scheduler is paused")
         assert len(voters(cluster.stand.record())) <= count_at_pause

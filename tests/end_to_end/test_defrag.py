@@ -94,6 +94,7 @@ def test_defrag_clears_nospace_so_that_clients_can_write_again(
             return (leader, result.stdout) if result else None
 
         leader, output = until(try_defrag, "defrag is accepted")
+        # Between two opening lines and the outcome, each member has a line "NAME freed ...".
         _cluster, _accepted, *freed, outcome = output.splitlines()
         assert [line.split()[1] for line in freed] == ["freed"] * SIZE
         assert freed[-1].startswith(leader)
@@ -127,6 +128,7 @@ def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
         def smallest_database_size() -> int:
             return min(int(etcd_status(url)["dbSize"]) for url in cluster.urls.values())
 
+        # Fill the databases until they are large enough for the near_quota warning.
         while smallest_database_size() < 0.82 * quota:
             put(url, "large", "x" * 100_000)
         until(lambda: len(members_near_quota()) == SIZE, "every member is reported")
@@ -134,6 +136,7 @@ def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
         metrics = get(admin, "/metrics")[1]
         assert f'etcd_mesos_findings{{name="near_quota"}} {SIZE}.0' in metrics
         assert metrics.count("etcd_mesos_member_db_quota_bytes{") == SIZE
+        # No defragmentation has started, because nothing is compacted and so no space is free.
         assert cluster.stats()["defrag"] is None
 
         old = put(url, "key", "old")

@@ -123,9 +123,10 @@ def is_serving(member: Member) -> bool:
 def test_etcd_finds_its_peers_by_srv_records(
     tmp_path: Path, resolver: Path, cleanup: ExitStack
 ) -> None:
-    """etcd 3.5.30 finds three peers, not six, because client ports are not listed as peers.
+    """A test DNS server has the SRV records that Mesos-DNS would create for three members' tasks.
 
-    etcd 3.4.23 requires SRV records for TLS, and fails.
+    etcd 3.5.30 finds three peers, not six, because client ports are not listed as peers.  etcd
+    3.4.23 requires SRV records for TLS, and fails.
     """
     members = three_members()
     with closing(_dns_server(master_state(members))):
@@ -167,6 +168,7 @@ def test_etcdctl_finds_a_cluster_with_tls(tmp_path: Path, resolver: Path) -> Non
                 result = subprocess.run(
                     command, cwd=tmp_path, capture_output=True, text=True, check=False
                 )
+                # README's command is a `put`, for which etcdctl prints OK.
                 assert (result.stdout, result.stderr) == ("OK\n", "")
         if shutil.which("curl") and shutil.which("jq"):
             script = block_with("README.md", "/state").replace("mesos1:5050", master)

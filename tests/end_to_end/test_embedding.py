@@ -39,6 +39,10 @@ def start_example(stand):
 
 
 def test_the_example_scheduler_heals_its_cluster_and_fails_over(tmp_path):
+    """Two processes run examples/embedded_scheduler.py, and the second starts as a standby.
+
+    Each replaces a destroyed member while it is active, and no acknowledged write is lost.
+    """
     with running_stand(tmp_path) as stand:
         cluster = RealCluster(stand, name="embedded")
         cluster.scheduler = first = start_example(stand)
@@ -103,7 +107,11 @@ def assert_custom_target_is_usable(cluster, folder):
 
 
 def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
-    """Neither has a URL for its record or its backups."""
+    """The first scheduler gets its store (SQLite) and its backup target as objects, not URLs.
+
+    Its cluster is backed up, uninstalled and restored.  The second uses `AuditedEtcd` from the
+    manual, an adapter that logs each removal of a member.
+    """
     documented = {}
     exec(blocks("library/embedding.md")[1], documented)  # noqa: S102
 

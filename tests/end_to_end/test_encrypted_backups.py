@@ -34,8 +34,11 @@ NEEDS_KEY = f"is encrypted and needs a private key for {KEY.public} or {SPARE_KE
 
 @needs_age
 def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_path: Path) -> None:
-    """The scheduler starts with public keys alone.  Its successor has only a private key, and
-    keeps encrypting."""
+    """The scheduler starts with the public keys of KEY and SPARE_KEY, so it cannot restore.
+
+    Its successor has only an unrelated private key, and keeps encrypting.  The restore works once
+    the key file holds KEY.  PLAINTEXT is one of the values in the cluster.
+    """
     with cluster_with_keys(tmp_path, *PUBLIC_KEY_FLAGS, size=1) as cluster:
         name = cluster.back_up()
         stored = tmp_path / "backups" / "mycluster" / f"{name}.db"
@@ -114,6 +117,10 @@ def _assert_ctl_needs_the_private_key(cluster: RealCluster, stored: Path, snapsh
 
 @pytest.mark.long
 def test_the_backup_of_the_surviving_member_after_quorum_loss_is_encrypted(tmp_path: Path) -> None:
+    """The reseed uploads the survivor's snapshot.
+
+    PLAINTEXT is one of the values in that snapshot.
+    """
     with cluster_with_keys(tmp_path, *PUBLIC_KEY_FLAGS) as cluster:
         cluster.back_up()
         # A snapshot that equals the last backup is not sent again.
@@ -132,6 +139,11 @@ def test_the_backup_of_the_surviving_member_after_quorum_loss_is_encrypted(tmp_p
 
 
 def test_backups_from_old_executors_are_encrypted_and_an_old_ctl_ignores_them(tmp_path) -> None:
+    """The first release launches the member, and its executor cannot encrypt.
+
+    The current scheduler takes over with public keys, and the stored backup is an age file.  The
+    first release's etcd-mesos-ctl does not see that backup.
+    """
     folder = tmp_path / "backups" / "mycluster"
     flags = ("-cluster-size=1", f"-backup-url=file://{folder.parent}")
     with running_stand(tmp_path, "-agents=1") as stand:

@@ -41,7 +41,11 @@ def memory_group(limit):
 
 @pytest.mark.parametrize(("limit", "restarts"), [(400 * MIB, 0), (1024 * MIB, 1)])
 def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path, limit, restarts):
-    """The executor restarts etcd once, with a short log, if the limit first allowed a long one."""
+    """The executor runs in a cgroup of `limit` bytes, and 1.3 times as much is written to etcd.
+
+    Below 1 GiB, etcd starts with a short raft log.  With 1 GiB it starts with a long log, and the
+    executor restarts it once with a short log before the memory is full.
+    """
     with memory_group(limit) as group:
         executor = tmp_path / "executor"
         executor.write_text(
@@ -69,9 +73,13 @@ def test_etcd_survives_writes_that_total_more_than_its_memory_limit(tmp_path, li
 
 
 def test_enforced_memory_is_the_lowest_limit_of_a_cgroup_and_its_parents(tmp_path):
-    """The limit is read from both cgroups v1 and v2."""
+    """In fake cgroup trees of v1 and v2, mesos/a is unlimited and its parent allows 1000 bytes.
+
+    `own_cgroups` stands for /proc/self/cgroup.
+    """
     own_cgroups = tmp_path / "of-self"
     v1_root, v2_root = tmp_path / "old", tmp_path / "new"
+    # These two values mean "unlimited".
     for folder, limit in (
         (v1_root / "memory/mesos/a", "9223372036854771712"),
         (v2_root / "mesos/a", "max"),
@@ -86,4 +94,5 @@ def test_enforced_memory_is_the_lowest_limit_of_a_cgroup_and_its_parents(tmp_pat
     own_cgroups.write_text("0::/mesos/a\n")
     assert enforced_memory(own_cgroups, v2_root) == 1000
     own_cgroups.write_text("0::/\n")
+    # The root cgroup has no limit, which is reported as 0.
     assert enforced_memory(own_cgroups, v2_root) == 0

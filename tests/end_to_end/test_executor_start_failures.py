@@ -35,6 +35,7 @@ def test_status_shows_the_last_output_of_an_executor_that_cannot_start(tmp_path)
         follower = Daemon("etcd-mesos-ctl", f"-admin={scheduler.admin}", "logs", name, "-f")
         try:
             follower.wait_for("etcd     {")
+            # `logs -f` follows the member into its second task, and -before shows the first.
             os.kill(executor_process(tmp_path, name), signal.SIGKILL)
             follower.wait_for_part(f"task {name}-2 will run member {name}")
         finally:
@@ -44,7 +45,10 @@ def test_status_shows_the_last_output_of_an_executor_that_cannot_start(tmp_path)
 
 
 def test_status_names_the_agent_flag_when_an_executor_cannot_register(tmp_path):
-    """Mesos itself reports only that the executor did not register."""
+    """The executor is told to use TLS, but its agent serves plain HTTP.
+
+    Mesos itself reports only that the executor did not register.
+    """
     agent = {
         "executor_environment_variables": json.dumps({"LIBPROCESS_SSL_ENABLED": "true"}),
         "executor_registration_timeout": "3secs",

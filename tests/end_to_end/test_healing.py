@@ -93,6 +93,7 @@ def test_a_killed_member_restarts_in_place_unless_its_data_is_gone(tmp_path: Pat
         assert_heals_without(cluster, "etcd-2")
         assert cluster.stand.etcd_pids(*others) == others
         events = get(cluster.scheduler.admin, "/events")[1]
+        # etcd-2-2 is the member's second task.
         assert "the sandbox of etcd-2-2 has no data" in str(events)
 
 
@@ -110,7 +111,10 @@ def _assert_etcd_restarts_in_place(cluster: RealCluster, name: str) -> None:
 
 
 def test_two_of_five_killed_at_once_are_replaced(cluster: RealCluster) -> None:
-    """Two is the most that a cluster of five can lose without losing its quorum."""
+    """Two is the most that a cluster of five can lose without losing its quorum.
+
+    The three survivors keep their etcd processes.
+    """
     gone = oldest_members(cluster, 2)
     pids = cluster.etcd_pids(without=gone)
     for name in gone:
@@ -120,7 +124,7 @@ def test_two_of_five_killed_at_once_are_replaced(cluster: RealCluster) -> None:
 
 
 def test_a_killed_leader_is_replaced(cluster: RealCluster) -> None:
-    """The other members elect a new leader first."""
+    """The leader loses its process and its data.  The other members keep their etcd processes."""
     leader = cluster.stats()["leader"]
     pids = cluster.etcd_pids(without=[leader])
     cluster.destroy(leader)
@@ -144,7 +148,10 @@ def test_a_member_whose_data_is_destroyed_is_replaced(cluster: RealCluster) -> N
 
 
 def test_a_member_on_a_lost_host_is_replaced_after_the_timeout(cluster: RealCluster) -> None:
-    """The agent, the executor and etcd stop at once, and Mesos reports that only later."""
+    """`agent/gone` stops the agent, the executor and etcd at once, and Mesos reports that later.
+
+    The shared cluster has -member-timeout=10 and spare agents.
+    """
     (name,) = oldest_members(cluster)
     cluster.stand.inject("agent/gone", agent=cluster.members()[name]["hostname"])
     assert_heals_without(cluster, name)
@@ -190,7 +197,10 @@ def test_a_member_paused_for_too_long_is_replaced_and_never_let_in_again(
 
 
 def test_an_unreachable_member_is_replaced_and_killed_when_it_returns(cluster: RealCluster) -> None:
-    """The member's agent is cut off, and returns with the task still running."""
+    """`agent/lose` cuts the member's agent off from the master.
+
+    The agent returns after the replacement, with the old task still running.
+    """
     (name,) = oldest_members(cluster)
     pids = cluster.etcd_pids(without=[name])
     agent, pid = cluster.members()[name]["hostname"], cluster.etcd_pid(name)
@@ -263,6 +273,7 @@ def test_a_replacement_avoids_ports_that_another_process_holds(tmp_path: Path) -
     with cluster_with_key(tmp_path, spare=1) as cluster, ExitStack() as listeners:
         taken = {(m["hostname"], m["rpcPort"]) for m in cluster.members().values()}
         host, port = min(taken)
+        # Agent n is 127.0.0.(11 + n), and its ports start 100 * n above the first agent's.
         first = port - 100 * (int(host.rpartition(".")[2]) - 11)
         offered = {(f"127.0.0.{11 + n}", first + 100 * n) for n in range(4)}
         (spare,) = offered - taken
@@ -281,7 +292,10 @@ def test_a_replacement_avoids_ports_that_another_process_holds(tmp_path: Path) -
 def test_port_conflicts_do_not_trigger_a_reseed(
     tmp_path: Path,
 ) -> None:
-    """The members' data is intact, so the scheduler waits beyond -reseed-timeout, and says why."""
+    """Two of three members cannot restart, because the test occupies their peer ports.
+
+    Their data is intact, so the scheduler waits beyond -reseed-timeout, and says why.
+    """
     blocked, timeout = ("etcd-1", "etcd-2"), 15
     with running_cluster(tmp_path, f"-reseed-timeout={timeout}") as cluster:
         before, members = cluster.stats(), cluster.members()

@@ -89,6 +89,11 @@ def move_and_link(mesos) -> None:
 def test_members_in_a_container_image_lose_no_data_in_a_power_cut(
     mesos, stand, agent_changes, flags
 ):
+    """All machines are killed during writes, once for each of `agent_changes`.
+
+    Before the agents start again, that function simulates a reboot, a new agent ID or a moved work
+    folder.  The members must find their database files again.
+    """
     before = wait_until_healthy(stand.start_scheduler(*flags))
     original_inodes = database_inodes(stand)
     urls = [member["clientURL"] for member in before["members"]]
@@ -100,6 +105,7 @@ def test_members_in_a_container_image_lose_no_data_in_a_power_cut(
         assert after["cluster_id"] == before["cluster_id"]
         assert database_inodes(stand) == original_inodes, "the data was moved, not copied"
         assert lost_revisions([writer], urls[0]) == []
+    # The rest applies only to data in sandboxes.
     if VOLUME_FLAGS[0] in flags:
         return
     # A scheduler that knows only the first sandbox still leads the next task to the data.
@@ -135,6 +141,7 @@ def operator_flags(stand) -> tuple[str, ...]:
 
 
 def test_a_backup_stored_outside_the_container_image_can_be_restored(mesos, stand):
+    """The backup target is a folder of the host, which the member's container does not have."""
     flags = (IMAGE_FLAG, "-cluster-size=1", "-change-log-interval=0", *operator_flags(stand))
     scheduler = stand.start_scheduler(*flags)
     (member,) = wait_until_healthy(scheduler)["members"]
@@ -160,6 +167,7 @@ def test_a_rollout_restarts_members_in_the_container_image_without_losing_writes
     urls = [member["clientURL"] for member in before["members"]]
     with Writer(urls) as writer:
         scheduler.ctl("rollout", "start", "-wait")
+    # `database_inodes` also asserts that each member now runs in the image.
     assert sorted(database_inodes(stand)) == list(INITIAL_MEMBERS)
     assert lost_revisions([writer], urls[0]) == []
 
@@ -170,6 +178,7 @@ def test_status_names_an_image_that_does_not_exist(stand):
 
 
 def test_status_names_the_agent_flag_that_container_images_require(tmp_path):
+    """The agent runs with the default flags, so it has no image provider."""
     with (
         real_mesos.mesos(tmp_path, agents=1) as plain,
         stand_on_master(tmp_path, plain.master.address) as stand,

@@ -89,14 +89,17 @@ def cut_power_until_reseeded(cluster: RealCluster) -> None:
 def test_writes_lost_in_a_reseed_after_a_power_cut_are_recovered_from_former_members(
     tmp_path: Path,
 ) -> None:
-    """New tasks read the data in the old sandboxes, and send it to the backup target.  A key that
-    the new cluster has changed is only overwritten on request.  A change log would leave nothing
-    to recover."""
+    """etcd-1 and etcd-2 lose power with four writes that etcd-3 lacks, and return after the reseed.
+
+    LOST_WRITES deletes `cart`, and sets `order-1`, `order-2` and `price` to "lost".  Before them,
+    `cart`, `price` and `same` were "old".  A change log would leave nothing to recover.
+    """
     (tmp_path / "backups").mkdir()
     flags = (f"-backup-url=file://{tmp_path}/backups", "-change-log-interval=0")
     with cluster_on_three_agents(tmp_path, *flags) as cluster:
         cut_power_until_reseeded(cluster)
         cluster.etcdctl("put", "price", "new")
+        # New tasks read the data in the old sandboxes, and send it to the backup target.
         wait_for_leftovers(cluster, "backup")
         assert "etcd-2 had 4 writes that this cluster lacks" in cluster.ctl("status")
         assert listed_lost_writes(cluster) == LOST_WRITES
@@ -113,6 +116,7 @@ def test_writes_lost_in_a_reseed_after_a_power_cut_are_recovered_from_former_mem
             "price": "new",
             "same": "old",
         }
+        # The new cluster has changed `price`, so only -overwrite replaces it.
         assert run_lost_writes(cluster, "-put-back", "-all")["changed_since"]["first"] == ["price"]
         assert all_keys(cluster) == {
             "order-1": "lost",
@@ -127,8 +131,11 @@ def test_writes_lost_in_a_reseed_after_a_power_cut_are_recovered_from_former_mem
 def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_members(
     tmp_path: Path,
 ) -> None:
-    """The old members' etcds are stopped, and their tasks stay.  This cluster has TLS and users,
-    no backup target, and another scheduler in the end."""
+    """etcd-1 and etcd-2 (AHEAD) are cut off with LOST_WRITES, which etcd-3 lacks.
+
+    When they return after the reseed, their etcds are stopped, but their tasks stay until
+    `release`.  There is no backup target, so `lost-writes` reads the data from those tasks.
+    """
     tls = Certificates.create(tmp_path / "tls")
     with cluster_on_three_agents(tmp_path, user_flag(tmp_path), CHEAP_LOGINS, tls=tls) as cluster:
         cluster.enable_users()
@@ -149,6 +156,7 @@ def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_mem
         cluster.wait_until_healthy()
         assert all(map(is_running, executor_pids))
         assert listed_lost_writes(cluster) == LOST_WRITES
+        # A former member's snapshot requires the admin token.
         assert get(cluster.scheduler.admin, "/v1/leftovers/snapshot?member=etcd-2")[0] == 401
         run_lost_writes(cluster, "etcd-2", "-put-back", "-prefix=order-")
         assert all_keys(cluster)["order-1"] == "lost"
@@ -161,7 +169,11 @@ def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_mem
 def test_releasing_the_volumes_of_former_members_makes_room_for_new_members(
     tmp_path: Path,
 ) -> None:
-    """Each agent has room for one volume, and there is no backup target."""
+    """Each of the three agents has room for one volume, and there is no backup target.
+
+    etcd-1 and etcd-2 (AHEAD) return after a reseed from etcd-3.  Their volumes hold the only copies
+    of the lost writes, so they are kept until `release`.
+    """
     with cluster_on_three_agents(
         tmp_path, "-mesos-role=etcd", "-volume-size=5000", "-sandbox-disk-limit=1024"
     ) as cluster:

@@ -31,6 +31,7 @@ def test_a_cluster_starts_heals_reseeds_and_is_restored(tmp_path: Path) -> None:
         with cluster.writing(survivor, name="reseeding"):
             cluster.destroy(*majority)
         report = wait_for_reseed(cluster)
+        # `proven` means that no second cluster can be serving.
         assert (report["member"], report["proven"]) == (survivor, True)
         missing_revisions = assert_reseed_guarantees(cluster, report)
         assert missing_revisions == []

@@ -47,6 +47,7 @@ def test_the_control_api_injects_and_repairs_agent_and_master_faults(
     flags = ("-mesos-only", "-agents=2", "-agent-ping-timeout-seconds=1")
     with etcd_mesos_local(tmp_path, *flags, mesos=mesos) as daemon:
         master, address = read_mesos_addresses(daemon)
+        # Each value is the agent's state and whether it is registered with the master.
         assert agent_states(address) == {"agent1": ("up", True), "agent2": ("up", True)}
         for fault, state, repair in (
             ("lose", "cut", "return"),
@@ -54,6 +55,7 @@ def test_the_control_api_injects_and_repairs_agent_and_master_faults(
             ("kill", "down", "restart"),
             ("gone", "down", "return"),
         ):
+            # An agent can also be named by its address.
             status, body = control(address, f"agent/{fault}", agent="127.0.0.11")
             assert (status, body["agent"], body["state"]) == (200, "agent1", state), fault
             assert control(address, f"agent/{repair}", agent="agent1")[0] == 200
@@ -157,4 +159,5 @@ def test_the_tutorials_backup_and_restore_work_a_second_time(tmp_path: Path) -> 
                 f"-admin={admin}", f"-token-file={tmp_path}/token", "backup", "now", "-wait"
             )
     latest = json.loads(ctl("backup", "verify", *target, "-o=json"))["name"]
+    # A backup's origin identifies its framework, so `latest` belongs to the third run.
     assert origin_in(latest) in backup_output

@@ -52,9 +52,10 @@ def record_and_siblings(client: Any) -> dict[str, bytes]:
 
 
 def test_wiped_or_damaged_scheduler_state_is_rebuilt_only_on_request(tmp_path: Path) -> None:
-    """Until -rebuild-record is given, `why` names the problem and the remedy.
+    """The record in ZooKeeper is deleted, rebuilt, overwritten with garbage, and rebuilt again.
 
-    No member is launched or killed, and the unreadable record is kept.
+    Until -rebuild-record is given, `why` names the problem and the remedy.  No member is launched
+    or killed, and the unreadable record is kept.
     """
     with (
         zookeeper(1, tmp_path / "zookeeper") as servers,
@@ -97,7 +98,10 @@ def test_wiped_or_damaged_scheduler_state_is_rebuilt_only_on_request(tmp_path: P
 def test_a_scheduler_with_stale_state_kills_no_members(
     tmp_path: Path,
 ) -> None:
-    """A member was replaced after the copy was made, so the copy does not list the new member."""
+    """The record is replaced by an older copy, which does not list the new member etcd-4.
+
+    The scheduler reports that member's task, and -rebuild-record keeps all members running.
+    """
     with running_stand(tmp_path) as stand:
         first = stand.start_scheduler()
         wait_until_healthy(first)
@@ -135,6 +139,7 @@ def test_after_a_framework_teardown_a_new_cluster_starts_only_after_the_forget_c
     with running_stand(tmp_path) as stand:
         first = stand.start_scheduler(*flags)
         wait_until_healthy(first)
+        # `forget` is rejected while the framework exists.
         first.ctl("forget", "mycluster", status=1)
         framework = stand.record()["framework_id"]
         first.kill()
@@ -201,6 +206,8 @@ def test_uninstall_leaves_nothing_in_zookeeper(tmp_path: Path) -> None:
         assert client.get_children("/etcd") == []
         # With backups, a note stays until a scheduler can mark the end at the target.
         target = f"-backup-url=file://{tmp_path}/backups"
+        # Each round starts a cluster, waits for its backup, and uninstalls it.  Only the second
+        # uninstall knows the target.
         for count, flags in ((1, ()), (2, (target,))):
             scheduler = start_zookeeper_scheduler(stand, servers.url("/etcd"), target)
             until(lambda n=count: len(list(tmp_path.glob("backups/*/*-e1.json"))) >= n, "a backup")

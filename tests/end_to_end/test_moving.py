@@ -52,11 +52,13 @@ def adoption_in_progress(
 def test_a_cluster_is_adopted_and_moved_out_without_losing_a_write(
     tmp_path: Path, version: str, secure: bool
 ) -> None:
-    """Members are replaced one by one, the last only after `move-in`.
+    """The external members a, b and c move to Mesos one by one, the last only after `move-in`.
 
-    The cluster ID is kept, and the status names the external members that may be stopped.
+    `move-out` then replaces the members with x, y and z (FINAL_MEMBERS).  The cluster ID is kept,
+    and the status names the external members that may be stopped.
     """
     with adoption_in_progress(tmp_path, version, secure=secure) as (mover, writer, cluster_ids):
+        # `member_counts` returns the numbers of external members and of members on Mesos.
         for remaining in (2, 1):
             until(
                 lambda: 0 < mover.member_counts()[0] <= remaining,  # noqa: B023
@@ -86,6 +88,11 @@ def test_a_cluster_is_adopted_and_moved_out_without_losing_a_write(
 def test_adoption_and_move_out_complete_despite_scheduler_kills(
     tmp_path: Path, version: str, secure: bool
 ) -> None:
+    """Three external members move to Mesos, and three new external members then replace them.
+
+    The scheduler is killed at each step, until the given number of members is external.  The
+    cluster keeps its ID, and a client loses no write.
+    """
     with adoption_in_progress(tmp_path, version, secure=secure) as (mover, writer, cluster_ids):
         mover.kill_schedulers_until(external=1)
         writer.urls = mover.client_urls

@@ -40,6 +40,7 @@ def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
     with running_cluster(tmp_path, QUICK_RESEED, *flags) as cluster:
         transfer_leadership(cluster, "etcd-1")
         until(lambda: cluster.stats()["backups"]["count"], "the first backup")
+        # The gate keeps the killed etcd from restarting, until `allow_one_start`.
         gate = EtcdStartGate(cluster.sandbox("etcd-3"))
         cluster.kill_etcds("etcd-3")
         write_orders(cluster.urls["etcd-1"])
@@ -57,9 +58,14 @@ def test_a_reseed_uses_a_backup_that_has_newer_data_than_the_surviving_member(
 def test_an_executor_crash_during_a_reseed_loses_no_new_writes(
     tmp_path: Path,
 ) -> None:
-    """Clients write to the seed while the scheduler is suspended.  Then its executor is killed."""
+    """Clients write to the seed, etcd-3, while the scheduler is suspended.
+
+    Then the seed's executor is killed.  The reseed must continue with the seed's new data, and not
+    restore the older snapshot again.
+    """
     with running_cluster(tmp_path, QUICK_RESEED) as cluster:
         sandbox = cluster.sandbox("etcd-3")
+        # The gate blocks the start of the restored etcd, until `allow_one_start`.
         gate = EtcdStartGate(sandbox, blocks_copies=False)
         cluster.destroy("etcd-1", "etcd-2")
         until(lambda: list(sandbox.glob("aside/etcd-3-*")), "the seed is being restored", 0.02)
@@ -68,6 +74,7 @@ def test_an_executor_crash_during_a_reseed_loses_no_new_writes(
             until(lambda: _accepts_writes(cluster.urls["etcd-3"]), "the seed serves")
             write_orders(cluster.urls["etcd-3"])
             cluster.kill_executors("etcd-3")
+        # The first cluster was generation 1, so there was only one reseed.
         assert wait_for_reseed(cluster)["generation"] == 2
         assert orders_in(cluster) == ORDERS
 
@@ -83,8 +90,10 @@ def test_no_empty_cluster_starts_after_the_scheduler_state_and_the_framework_are
     tmp_path: Path,
 ) -> None:
     """The record is lost, and then Mesos removes the framework, as after its failover timeout.
-    The scheduler has seen its tasks, so neither it nor the next one starts an empty cluster until
-    the operator says so."""
+
+    The scheduler has seen the old framework's tasks, so neither it nor the next scheduler starts an
+    empty cluster until the operator runs -uninstall.
+    """
     with running_cluster(tmp_path, QUICK_RESEED) as cluster:
         cluster.scheduler.kill()
         cluster.stand.record_file.unlink()
@@ -126,7 +135,11 @@ def _wait_for_advice(cluster: RealCluster, code: str, pattern: str) -> list[str]
 
 
 def test_backups_of_a_lost_cluster_block_the_start_of_an_empty_cluster(tmp_path: Path) -> None:
-    """Each remedy works as the status prints it, and no flag is needed after -uninstall."""
+    """Three times, the record and the framework are lost, and only the backups remain.
+
+    `_wait_for_advice` returns the remedy that the status prints, and each remedy must work.  After
+    an uninstall, a new cluster starts without any flag.
+    """
     target, reason_code = f"-backup-url=file://{tmp_path}/backups", "earlier_cluster_has_backups"
     with running_cluster(tmp_path, "-cluster-size=1", target) as cluster:
         write_orders(cluster.endpoints()[0])
@@ -136,6 +149,7 @@ def test_backups_of_a_lost_cluster_block_the_start_of_an_empty_cluster(tmp_path:
         assert orders_in(cluster) == ORDERS
 
         _back_up_and_lose_site(cluster)
+        # A scheduler without the target starts an empty cluster, and the next one sees the backups.
         cluster.start("-backup-url=").start()
         cluster.ctl(
             *_wait_for_advice(cluster, "beside_earlier_cluster", "ctl (.* -over-living)"), "-wait"

@@ -17,6 +17,7 @@ def zones(cluster: RealCluster) -> list[int]:
 
 
 def test_members_stay_spread_over_zones_after_a_replacement(tmp_path: Path) -> None:
+    """Five agents are in three zones.  `zones` returns the zone index of each member."""
     with local_cluster(tmp_path, "-agents=5", *THREE_ZONES, FAST_PROBES) as cluster:
         assert zones(cluster) == [0, 1, 2]
         cluster.destroy("etcd-3")

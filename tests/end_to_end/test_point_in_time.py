@@ -15,7 +15,10 @@ from tests.end_to_end.stand import get, until
 
 
 def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Path) -> None:
-    """The test restores single keys, and then a new cluster whose scheduler is restarted."""
+    """A range of keys is deleted by mistake just after `moment`, and `changes` lists the deletions.
+
+    The test restores one key, then the whole prefix, and then a new cluster to that moment.
+    """
     with cluster_with_keys(tmp_path, "-change-log-interval=2", size=1) as cluster:
         admin, url = (
             cluster.scheduler.admin,
@@ -39,6 +42,7 @@ def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Pa
         }
         assert deleted == good_keys.keys() - keys(url, "key-").keys() != set()
 
+        # Points in time that the change log does not cover are rejected.
         for dry_run in ((), ("-dry-run",)):
             output = cluster.ctl("restore", "-over-living", "-at", "-1h", *dry_run, status=1)
             assert "the change log covers" in output or "would not be restored" in output
@@ -51,8 +55,10 @@ def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Pa
         assert f"revision {good_revision} as of {moment}" in output
         assert "no leased key would change" in output
         assert get(admin, "/v1/operations/restore/leased-keys")[0] == 401
+        # Nothing so far has replaced the cluster.
         assert cluster.wait_until_healthy()["generation"] == 1
 
+        # The output of `changes` ends with a suggested restore command.
         hint = cluster.ctl("changes", "-prefix=key-", "-since=1h").rpartition("etcd-mesos-ctl ")[2]
         cluster.ctl("restore", "-key=key-1", f"-at={moment}", "-without-backup")
         assert good_keys.keys() - keys(url, "key-").keys() == deleted - {"key-1"} != deleted
@@ -74,6 +80,7 @@ def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Pa
         assert keys(stats["members"][0]["clientURL"], "key-") == good_keys
         assert f"restored to revision {good_revision} as of" in stats["restores"][-1]["text"]
         new_scheduler.kill()
+        # The restore flags have no effect once the cluster exists.
         restarted = cluster.stand.start_scheduler(*flags, "-restore-at=-10m", artifact_port=0)
         assert wait_until_healthy(restarted)["restores"] == stats["restores"]
 

@@ -61,6 +61,11 @@ def leave_agents_unchanged(_real: ApacheMesos) -> None:
 def test_a_power_cut_loses_no_member_and_no_acknowledged_write(
     tmp_path: Path, change_agents: Callable[[ApacheMesos], None], flags: tuple[str, ...]
 ) -> None:
+    """The master, the agents, the executors and the scheduler are killed while a client writes.
+
+    `change_agents` then simulates a reboot, a new agent ID or a moved work folder.  The same
+    members must restart from their data, without a reseed.
+    """
     with (
         mesos(tmp_path, master=PERSISTENT_REGISTRY) as apache_mesos,
         stand_on_master(tmp_path, apache_mesos.master.address) as stand,
@@ -89,7 +94,10 @@ def test_a_power_cut_loses_no_member_and_no_acknowledged_write(
 def test_a_member_whose_agent_never_returns_is_replaced(
     tmp_path: Path, flags: tuple[str, ...]
 ) -> None:
-    """The other members serve in the meantime."""
+    """After a power cut, all agents start again except that of etcd-1.
+
+    The other two members serve, and etcd-4 replaces etcd-1 on the fourth agent.
+    """
     with (
         mesos(tmp_path, agents=4) as apache_mesos,
         stand_on_master(tmp_path, apache_mesos.master.address) as stand,
@@ -123,7 +131,11 @@ def listed_tasks(apache_mesos: ApacheMesos) -> list[Any]:
 def test_writes_survive_a_power_cut_even_if_zookeeper_was_unreachable_during_bootstrap(
     tmp_path: Path,
 ) -> None:
-    """ZooKeeper is unreachable while a new cluster starts, and then the power fails."""
+    """The scheduler loses ZooKeeper before it can save that the new cluster has served.
+
+    Clients write anyway, and then the power fails.  The next scheduler must keep the members' data,
+    although the record says that they never served.
+    """
     with (
         zookeeper(1, tmp_path / "zk") as servers,
         line(servers) as link,

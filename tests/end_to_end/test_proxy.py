@@ -55,7 +55,10 @@ On a slower machine, the limit grows in proportion.
 def test_clients_keep_working_while_all_members_are_replaced(
     tmp_path: Path, version: str, front: str
 ) -> None:
-    """Writes never pause for longer than 5 s, and watches miss no event."""
+    """Writes never pause for longer than 5 s (MAX_PAUSE), and watches miss no event.
+
+    On a slow machine, the limit grows with the measured latency.
+    """
     flags = (f"-front={front}", f"-data-dir={tmp_path}/proxy")
     with (
         local_cluster(tmp_path, FAST_PROBES, version=version) as cluster,
@@ -118,7 +121,11 @@ def _create_completed_framework(stand: Stand) -> None:
 
 
 def test_each_proxy_stays_with_its_own_cluster_on_a_shared_master(tmp_path: Path) -> None:
-    """Proxies start before the clusters exist, after a master failover, and with no scheduler."""
+    """Proxies start before the clusters exist, after a master failover, and with no scheduler.
+
+    A completed framework with the same name must not mislead them.  Each cluster's key `who` holds
+    its name.
+    """
     version = "3.5.30"
     with running_stand(tmp_path) as stand:
         _create_completed_framework(stand)
@@ -165,7 +172,10 @@ def test_each_proxy_stays_with_its_own_cluster_on_a_shared_master(tmp_path: Path
 
 
 def test_clients_find_their_keys_through_the_proxy_after_a_reseed(tmp_path: Path) -> None:
-    """The test does not check that the proxy waits, because the reseed may be too quick."""
+    """Two of three members are destroyed, and both kinds of proxy follow the new cluster.
+
+    The test does not check that the proxy waits, because the reseed may be too quick.
+    """
     with (
         local_cluster(tmp_path, "-agents=3", FAST_PROBES) as cluster,
         running_proxy(cluster.stand.master, VERSION) as proxy,
@@ -191,8 +201,11 @@ def as_discovered(etcd: EtcdCluster) -> discovery.Cluster:
 def test_the_proxy_switches_to_a_reseeded_cluster_once_the_scheduler_reports_its_id(
     tmp_path: Path,
 ) -> None:
-    """After the scheduler announces a new cluster ID, no client reaches the old members, although
-    they are still healthy."""
+    """A fake master lists two healthy clusters, and a fake scheduler announces one of them.
+
+    Once it announces the new cluster, no client reaches the old one, even if the scheduler then
+    stops serving /stats.  The front is the etcd process to which the proxy's clients connect.
+    """
     version, servers = "3.5.30", list[Server]()
     token = "--initial-cluster-token=generation-2"
     with (

@@ -23,7 +23,11 @@ def cluster(tmp_path_factory):
 
 
 def test_members_run_only_on_agents_that_match_the_constraints(cluster):
-    """One attribute contains a Latin-1 byte, which Mesos passes on unchanged."""
+    """The five agents 127.0.0.11 to .15 have the attributes node:n1 to node:n5.
+
+    The fixture's constraints exclude n1 and n2.  They also match an attribute with a Latin-1 byte,
+    which Mesos passes on unchanged.
+    """
     hosts = {member["hostname"] for member in cluster.members().values()}
     assert hosts == {"127.0.0.13", "127.0.0.14", "127.0.0.15"}
 

@@ -73,6 +73,7 @@ def test_an_earlier_release_restores_a_backup_that_has_a_change_log(tmp_path: Pa
         built = tmp_path / "built.db"
         cluster.ctl("backup", "fetch", f"-at={revision}", f"-to={built}")
         with_log = {**WRITTEN_KEYS, "key-late": "in the log"}
+        # Each case is a source and the keys that it restores.  WRITTEN_KEYS precede the backup.
         cases = ((name, WRITTEN_KEYS), (f"file://{built}", with_log))
         for number, (source, expected) in enumerate(cases):
             flags = (
@@ -87,7 +88,10 @@ def test_an_earlier_release_restores_a_backup_that_has_a_change_log(tmp_path: Pa
 
 
 def test_an_executor_of_an_earlier_release_ignores_an_unknown_command(tmp_path: Path) -> None:
-    """The member keeps serving, and the executor runs the next command."""
+    """The first release does not know CheckLog, but answers the next command, Discard.
+
+    The answer has that command's epoch, 3, and the member still accepts a write.
+    """
     program = (str(released_executables() / "etcd-mesos-executor"),)
     with closing(ExecutorProcess(tmp_path, program=program)) as daemon:
         daemon.start_member()

@@ -48,6 +48,7 @@ def test_losing_two_of_three_members_reseeds_from_the_survivor(
         with cluster.writing():
             cluster.destroy("etcd-1", "etcd-2")
         report = wait_for_reseed(cluster)
+        # `proven` means that no second cluster can be serving.
         assert (report["member"], report["proven"], report["by_operator"]) == (
             "etcd-3",
             True,
@@ -55,6 +56,7 @@ def test_losing_two_of_three_members_reseeds_from_the_survivor(
         )
         # Only newer tools can raise revisions.
         assert report["bump"] >= 10**9 if version != "3.4.23" else report["bump"] == 0
+        # Only writes after the survivor's revision may be missing.
         assert_reseed_guarantees(cluster, report)
         after = cluster.stats()
         assert after["cluster_id"] != before["cluster_id"]
@@ -86,7 +88,10 @@ def test_losing_four_of_five_members_reseeds_and_regrows_to_five(
 
 @pytest.mark.long
 def test_a_reseed_works_from_a_survivor_that_was_restarted_without_quorum(tmp_path: Path) -> None:
-    """The survivor serves no client, so it gives no live snapshot.  Its data is not changed."""
+    """An etcd that restarts without a quorum serves no client, so it gives no live snapshot.
+
+    The reseed uses a copy of its data instead.  Only writes after its revision may be missing.
+    """
     with running_cluster(tmp_path, QUICK_RESEED) as cluster:
         scheduler_pid = cluster.scheduler.daemon.process.pid
         with cluster.writing(), suspended(scheduler_pid):
@@ -146,7 +151,11 @@ def clear_nospace(client_url: str) -> None:
 def test_a_reseed_uses_a_survivor_with_older_data_only_if_the_operator_names_it(
     tmp_path: Path,
 ) -> None:
-    """The best survivor's disk is unwritable.  Writes that only it had are reported as missing."""
+    """etcd-4 and etcd-5 survive.
+
+    etcd-4 has the newest data, but a file blocks its reseed folder.  The scheduler uses etcd-5 only
+    on request, and reports that writes are missing.
+    """
     with running_cluster(tmp_path, QUICK_RESEED, size=5) as cluster:
         (cluster.sandbox("etcd-4") / "reseed").write_text("where a folder has to be")
         with cluster.writing("etcd-1", "etcd-2", "etcd-3", "etcd-4") as writer:
@@ -176,7 +185,11 @@ def test_a_reseed_uses_a_survivor_with_older_data_only_if_the_operator_names_it(
 def test_a_reseed_is_cancelled_if_the_unreachable_majority_reconnects_in_time(
     tmp_path: Path,
 ) -> None:
-    """The holds are released, and the same members serve the same cluster again."""
+    """Three of five members are cut off, so the scheduler starts to hold (stop) the two survivors.
+
+    The three return before etcd-4 has confirmed its hold.  The holds are released, and the same
+    members serve the same cluster again.
+    """
     with running_cluster(tmp_path, QUICK_RESEED, size=5, mesos=SHORT_AGENT_TIMEOUT) as cluster:
         before, lost = cluster.members(), ["etcd-1", "etcd-2", "etcd-3"]
         agents = [before[name]["hostname"] for name in lost]
@@ -221,6 +234,7 @@ def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path
                 writer.stop()
                 report = wait_for_reseed(cluster)
                 assert time.monotonic() - began >= RESEED_TIMEOUT
+                # The scheduler could not prove that the old majority had stopped.
                 assert not report["proven"]
                 assert "A second cluster may have served" in report["text"]
             with cluster.writing(*hosts, name="old") as old_cluster_writer:
@@ -250,6 +264,7 @@ def test_a_cluster_is_lost_only_when_all_its_data_is_gone(tmp_path: Path) -> Non
             )
             cluster.wait_until_healthy()
             cluster.kill_executors("etcd-1", "etcd-2", "etcd-3")
+            # etcd-3-2 is the second task of etcd-3.
             until(
                 lambda: "etcd-3-2 on agent" in cluster.ctl("events"),
                 "all members are launched again",
@@ -260,6 +275,7 @@ def test_a_cluster_is_lost_only_when_all_its_data_is_gone(tmp_path: Path) -> Non
         assert lost_revisions(cluster.writers, after["members"][0]["clientURL"]) == []
         cluster.destroy(*cluster.members())
         until(lambda: cluster.stats()["phase"] == "lost", "the cluster is lost")
+        # Give the scheduler time to bootstrap an empty cluster by mistake.
         time.sleep(2.0)
         assert cluster.stats()["phase"] == "lost"
         assert sorted(cluster.members_with_reason("data_gone")) == sorted(cluster.members())

@@ -34,10 +34,10 @@ PARTITIONED = ("etcd-1", "etcd-2")
 def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
     tmp_path: Path,
 ) -> None:
-    """The policy `proven` starts no reseed.
+    """etcd-1 and etcd-2 (PARTITIONED) restart in another network namespace, where they serve.
 
-    The policy `timeout` does, and warns of a second cluster.  That cluster is stopped when it
-    returns, and its writes are reported as missing.
+    The policy `proven` starts no reseed.  The policy `timeout` does, and warns of a second cluster.
+    That cluster is stopped when it returns, and the new cluster lacks its writes.
     """
     with (
         other_network() as namespace,
@@ -74,6 +74,7 @@ def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
             lambda: "second_cluster_possible" in cluster.scheduler.reasons(),
             "the previous policy still applies",
         )
+        # The weaker policy takes effect only when the operator confirms it.
         cluster.ctl("acknowledge", "protection")
         report = wait_for_reseed(cluster)
         assert time.monotonic() - began >= RESEED_TIMEOUT
@@ -111,7 +112,12 @@ def put_to_partitioned(
 
 
 def test_an_executor_that_does_not_confirm_stopping_etcd_is_shut_down(tmp_path: Path) -> None:
-    """The executor's member has the newest data, so it is restarted and becomes the seed."""
+    """Three of five members die.
+
+    etcd-4 lags, and the executor of etcd-5 is frozen.  The scheduler kills that executor, because
+    it does not confirm the hold (the command to stop etcd).  etcd-5 has the newest data, so it is
+    restarted and becomes the seed.
+    """
     with running_cluster(tmp_path, QUICK_RESEED, size=5) as cluster:
         with cluster.writing("etcd-1", "etcd-2", "etcd-3", "etcd-5") as writer:
             frozen_pids = [cluster.executor_pid("etcd-5"), cluster.etcd_pid("etcd-5")]
@@ -150,9 +156,10 @@ def test_an_executor_that_does_not_confirm_stopping_etcd_is_shut_down(tmp_path: 
 
 
 def test_a_scheduler_cut_off_from_four_of_five_members_does_not_reseed(tmp_path: Path) -> None:
-    """Mesos cannot reach the four either, but the fifth member reports a leader.
+    """The scheduler runs in another network namespace, and reaches only the forwarded addresses.
 
-    So no member is held, and the cluster is healthy again when the partition heals.
+    It and Mesos lose four members, but the fifth reports a leader.  So no member is stopped, and
+    the cluster is healthy again when the partition heals.
     """
     with (
         other_network() as namespace,
@@ -184,6 +191,7 @@ def test_a_scheduler_cut_off_from_four_of_five_members_does_not_reseed(tmp_path:
             with cluster.writing():
                 time.sleep(2 * RESEED_TIMEOUT)
             stats = cluster.stats()
+            # No reseed is in progress, no quorum loss is noted, and the cluster is still the first.
             assert (reseed_stage(cluster), stats["quorum_lost_at"], stats["generation"]) == (
                 "",
                 "",

@@ -33,7 +33,11 @@ from tests.end_to_end.stand import on_each_etcd, until
 def test_a_reseed_completes_despite_a_scheduler_kill_at_every_step(
     tmp_path: Path, version: str
 ) -> None:
-    """Each scheduler resumes at the same step, so there is only one reseed."""
+    """Each scheduler resumes at the same step, so there is only one reseed.
+
+    Each step is blocked until its scheduler is killed: first by suspending the survivor's executor,
+    and then by a gate at which every start of its etcd waits.
+    """
     with running_cluster(tmp_path, QUICK_RESEED, version=version) as cluster:
         gate = EtcdStartGate(cluster.sandbox("etcd-3"))
         with suspended(cluster.executor_pid("etcd-3")):
@@ -93,9 +97,9 @@ class RecordSaveGate:
 
 @pytest.mark.long
 def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None:
-    """The survivor's log has the uncommitted removal, whose outcome is unknown.
+    """etcd-2 dies while the scheduler removes etcd-1, so the removal stays uncommitted.
 
-    The survivor alone is not a quorum in either configuration.
+    The survivor, etcd-3, is not a quorum with or without that removal.
     """
     with running_cluster(tmp_path, QUICK_RESEED) as cluster:
         transfer_leadership(cluster, "etcd-3")
@@ -103,6 +107,7 @@ def test_quorum_loss_during_a_member_removal_is_reseeded(tmp_path: Path) -> None
             cluster.writing("etcd-3"),
             open(cluster.stand.record_file.with_name("record.lock")) as lock,
         ):
+            # The gate lets the scheduler save its record only one step at a time.
             save_gate = RecordSaveGate(cluster, lock)
             cluster.destroy("etcd-1")
             while not is_removing(cluster.stand.record()):
@@ -126,9 +131,10 @@ def is_removing(record: Mapping[str, Any]) -> bool:
 def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
     tmp_path: Path, version: str
 ) -> None:
-    """The learner is up to date, and keeps reporting a leader that has stepped down.
+    """etcd-2 dies while a learner replaces etcd-1, so etcd-3 is the only voter left.
 
-    It is held like the other members, but does not become the seed.
+    The learner is up to date, and keeps reporting a leader that has stepped down.  It does not
+    become the seed.
     """
     with running_cluster(tmp_path, QUICK_RESEED, version=version) as cluster:
         transfer_leadership(cluster, "etcd-3")
@@ -136,6 +142,8 @@ def test_quorum_loss_while_a_learner_joins_reseeds_from_the_voter(
             cluster.writing("etcd-3"),
             open(cluster.stand.record_file.with_name("record.lock")) as lock,
         ):
+            # The gate lets the scheduler save its record only one step at a time, until a learner
+            # joins.
             save_gate = RecordSaveGate(cluster, lock)
             cluster.destroy("etcd-1")
             while joining_learner(cluster) == ("", ""):

@@ -111,11 +111,16 @@ class MajorityLoss:
 def test_a_reseed_recovers_writes_that_exist_only_in_the_schedulers_memory(
     tmp_path: Path, version: str
 ) -> None:
-    """The backup target fails before the survivor freezes, and stays down."""
+    """One follower is frozen for 1,000 writes (LAG), and then the other two members are destroyed.
+
+    The backup target has failed before, so only the scheduler's memory has those writes.  The
+    reseed must add them to the follower's data.
+    """
     with cluster_with_change_log(tmp_path, version, None) as cluster:
         loss = MajorityLoss(cluster)
         with loss.writer() as writer:
             writer.wait_for(50)
+            # A file takes the place of the target's folder, so nothing can be stored.
             (tmp_path / "backups").rename(tmp_path / "unmounted")
             (tmp_path / "backups").touch()
             with loss.survivor_frozen():
@@ -135,8 +140,11 @@ def test_a_reseed_recovers_writes_that_exist_only_in_the_schedulers_memory(
 def test_a_reseed_by_the_next_scheduler_recovers_writes_from_the_stored_change_log(
     tmp_path: Path, version: str
 ) -> None:
-    """The scheduler is lost with the majority.  The segments are encrypted, and the extended
-    snapshot becomes the last backup of the lost cluster."""
+    """One follower is frozen for 1,000 writes (LAG), and then the others and the scheduler die.
+
+    The next scheduler adds those writes from the encrypted change log to the follower's snapshot.
+    That snapshot becomes the last backup of the lost cluster.
+    """
     with cluster_with_change_log(tmp_path, version, Key.new()) as cluster:
         loss = MajorityLoss(cluster)
         with loss.writer() as writer, loss.survivor_frozen():
@@ -159,7 +167,11 @@ def test_a_reseed_by_the_next_scheduler_recovers_writes_from_the_stored_change_l
 def test_a_reseed_falls_back_to_a_backup_if_replaying_the_change_log_fails(
     tmp_path: Path,
 ) -> None:
-    """The extension fails because a folder occupies the path of the extended snapshot."""
+    """One follower is frozen for 1,000 writes (LAG), and then the other two members are destroyed.
+
+    A folder occupies the path at which the log would be added to the follower's snapshot.  So the
+    reseed recovers the writes from `backup` and its change log.
+    """
     with cluster_with_change_log(tmp_path, "3.5.30", None) as cluster:
         loss = MajorityLoss(cluster)
         sandbox = cluster.sandbox(loss.survivor["name"])

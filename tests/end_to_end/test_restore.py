@@ -104,6 +104,7 @@ def test_a_damaged_newest_backup_is_reported_and_skipped_only_on_request(tmp_pat
             cluster.restart_scheduler()
         report = wait_for_restore(cluster, before)
         assert report["source"] == good
+        # The restore raises the revision by at least a billion.
         assert report["bump"] >= BUMP
         assert listed_voters(cluster.stand, cluster.scheduler) == [report["member"]]
 
@@ -124,10 +125,14 @@ def flip_one_bit(snapshot: Path) -> None:
 
 @pytest.mark.long
 def test_a_new_cluster_starts_from_a_backup_snapshot_or_data_directory(tmp_path: Path) -> None:
-    """-restore-from takes effect only once, and rejects a damaged snapshot."""
+    """Each of the three sources starts its own framework and cluster, with the original keys.
+
+    -restore-from takes effect only once, and rejects a damaged snapshot.
+    """
     with cluster_with_keys(tmp_path, size=1) as cluster:
         cluster.back_up()
         saved = save_snapshot_and_data(cluster, tmp_path)
+        # `number` gives each framework its own name and record.
         for number, source in enumerate(
             (newest_backup(cluster), *(f"file://{path}" for path in saved)), 2
         ):
@@ -145,6 +150,7 @@ def test_a_new_cluster_starts_from_a_backup_snapshot_or_data_directory(tmp_path:
                 newest_backup(cluster),
             )
             scheduler.kill()
+        # `flags` are still those of the last cluster, which already exists.
         restarted = cluster.stand.start_scheduler(*flags, artifact_port=0)
         wait_until_healthy(restarted)
         events = get(restarted.admin, "/events")[1]
@@ -176,7 +182,10 @@ def save_snapshot_and_data(cluster: RealCluster, folder: Path) -> tuple[Path, Pa
 
 @pytest.mark.ci
 def test_restore_policy_auto_restores_a_lost_cluster(tmp_path: Path) -> None:
-    """One member has lost its data, and the databases of the others are damaged and kept."""
+    """One member has lost its data, and the databases of the other two are overwritten with zeros.
+
+    The scheduler restores the backup without a command, and keeps the damaged data.
+    """
     with cluster_with_keys(tmp_path, "-restore-policy=auto") as cluster:
         name = cluster.back_up()
         before = cluster.stats()

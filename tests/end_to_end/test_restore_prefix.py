@@ -12,6 +12,10 @@ from tests.end_to_end.stand import until
 
 
 def test_restoring_a_key_prefix_can_be_repeated_and_undone(tmp_path: Path) -> None:
+    """The cluster starts with WRITTEN_KEYS, and two of them are overwritten after a backup.
+
+    `restore -prefix` first takes another backup, and restoring that one is the undo.
+    """
     # Without a change log, as a gap in it would cause another backup.
     with cluster_with_keys(tmp_path, "-change-log-interval=0", size=1) as cluster:
         url = cluster.wait_until_healthy()["members"][0]["clientURL"]

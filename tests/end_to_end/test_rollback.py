@@ -23,10 +23,10 @@ MIDDLE_KEY = f"/orders/{KEY_COUNT // 2:05}"
 def test_deleted_keys_can_be_restored_into_a_running_cluster(
     tmp_path: Path,
 ) -> None:
-    """An open watch sees the keys of the prefix return, and gets a compaction error after the
-    rollback.
+    """Half of the keys are deleted twice, while a client watches them through the proxy.
 
-    The proxy's clients keep using the same address.
+    `restore -prefix` puts them back, and the watch sees that.  `restore -over-living` replaces the
+    whole cluster, and the watch gets a compaction error.  That restore is then undone.
     """
     flags = ("-agents=3", f"-backup-url=file://{tmp_path}/backups", FAST_PROBES)
     with (
@@ -35,6 +35,7 @@ def test_deleted_keys_can_be_restored_into_a_running_cluster(
     ):
         write_orders(KeyClient([Gateway(url, LIMIT) for url in cluster.endpoints()]))
         until(lambda: cluster.stats()["backups"]["count"], "the first backup")
+        # This writes the leased key /lock, whose value no output may show.
         take_lock(cluster.endpoints()[0], "former-secret")
         for url in cluster.endpoints():  # any member may give the backup
             assert keys(url, "/lock")
@@ -54,6 +55,7 @@ def test_deleted_keys_can_be_restored_into_a_running_cluster(
             events = until(
                 lambda: watched_event_counts(watch_log), "the watch has seen the keys return"
             )
+            # These are the numbers of deletes and of puts.
             assert events == (KEY_COUNT // 2, KEY_COUNT // 2)
 
             delete_half(proxy)

@@ -66,6 +66,7 @@ def test_the_framework_and_members_survive_scheduler_kills_during_and_after_boot
             before["generation"],
             before["next_member"],
         )
+        # Each scheduler raises the epoch by one, so these are the second and the fourth.
         assert [before["epoch"], after["epoch"]] == [2, 4]
 
 
@@ -94,7 +95,10 @@ STEPS: Mapping[str, Callable[[Record], bool]] = {
 
 @pytest.mark.long
 def test_a_member_replacement_completes_after_a_scheduler_kill_at_any_step(tmp_path: Path) -> None:
-    """The next scheduler finishes or undoes each change once, and restarts no other member."""
+    """For each step of a replacement, a member is destroyed and the scheduler is killed at that
+    step.  If polling misses the step, the test destroys another member.  The next scheduler
+    finishes or undoes each change once, and restarts no other member.
+    """
     with running_stand(tmp_path) as stand:
         scheduler = stand.start_scheduler()
         wait_until_healthy(scheduler)
@@ -130,6 +134,7 @@ def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Pa
         wait_until_healthy(first)
         first.daemon.end(signal.SIGTERM)
         wrong_name = stand.start_scheduler("-uninstall=yourcluster")
+        # A wrong name is bad usage, and `etcd_pids` asserts that the members still run.
         assert wrong_name.wait_for_exit() == 2
         stand.etcd_pids("etcd-1", "etcd-2", "etcd-3")
         framework = stand.record()["framework_id"]
@@ -147,4 +152,5 @@ def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Pa
         assert not [line for line in processes_below(tmp_path) if "--name=etcd-" in line]
         assert get(stand.master, "/state")[0] == 200
         repeated = stand.start_scheduler("-uninstall=mycluster")
+        # Another uninstall is bad usage, because no cluster is left.
         assert repeated.wait_for_exit() == 2

@@ -101,6 +101,7 @@ def test_status_names_a_role_quota_that_is_too_tight_for_placement(tmp_path: Pat
     with stand_with_agents(
         tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 3
     ) as stand:
+        # This is exactly what three members with SMALL_LIMITS need: 0.5 CPUs and 256 MB each.
         limits = {"cpus": {"value": 1.5}, "mem": {"value": 768}}
         update = {"quota_configs": [{"role": "etcd", "limits": limits}]}
         call = {"type": "UPDATE_QUOTA", "update_quota": update}
@@ -161,6 +162,8 @@ def test_machines_that_go_down_for_maintenance_get_no_member(tmp_path: Path) -> 
     with stand_with_agents(
         tmp_path, *["cpus:4;mem:4096;disk:8192;ports:[PORT+0-PORT+9]"] * 4
     ) as stand:
+        # The agents are 127.0.0.11 to .14.  Each number is the seconds until an hour of maintenance
+        # starts.  Each call replaces the whole schedule.
         schedule_maintenance(stand.master, {"127.0.0.11": 60, "127.0.0.12": -60})
         scheduler = start_cluster(stand, "spared", *SMALL_LIMITS)
         message = "there was room for only 2 of 3 members (2 agents excluded by maintenance)"

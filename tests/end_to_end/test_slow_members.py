@@ -54,6 +54,7 @@ def test_leadership_moves_away_from_a_slow_disk(version: str, tmp_path: Path) ->
                 lambda: cluster.stats()["phase"] == "healthy", "all members follow the new leader"
             )
         until(lambda: not slow_disk_findings(), "the finding clears")
+        # Only the three initial members were ever launched, so none was replaced.
         assert cluster.stats()["launched_servers"] == 3
 
 
@@ -75,7 +76,11 @@ def client_of_member(url, user, member_id):
 @pytest.mark.long
 @pytest.mark.timeout(3 * REPLACE_AFTER_SECONDS)
 def test_clients_move_off_a_cpu_starved_etcd_leader_and_the_scheduler_replaces_it(tmp_path):
-    """The client logs in only once, so its token must also work on another member."""
+    """The leader runs for only a tenth of the time, so it loses its leadership and its clients.
+
+    It is replaced after REPLACE_AFTER_SECONDS.  The client logs in only once, so its token must
+    also work on another member.
+    """
     flags = "-agents=4", "-tls", user_flag(tmp_path), CHEAP_LOGINS
     with (
         local_cluster(tmp_path, *flags) as cluster,
@@ -104,5 +109,6 @@ def test_clients_move_off_a_cpu_starved_etcd_leader_and_the_scheduler_replaces_i
                     assert serving_member(client) != leader_id
                 stats = cluster.wait_until_healthy(without=[leader])
             assert (writer.failures, writer.missing(client)) == ([], [])
+        # The three initial members and one replacement were launched, without a reseed.
         assert (stats["launched_servers"], stats["generation"]) == (4, cluster.first_generation)
         assert "because the leader is slow" in cluster.ctl("events")

@@ -47,6 +47,8 @@ def test_members_reject_connections_without_the_right_certificate(cluster) -> No
     client.load_cert_chain(
         f"{cluster.folder}/run/tls/client.crt", f"{cluster.folder}/run/tls/client.key"
     )
+    # `rpcPort` is the peer port.  `version_status` uses plain HTTP if the context is None, and
+    # returns None if the connection is rejected.
     for member in cluster.members().values():
         host, ports = member["host"], (member["clientPort"], member["rpcPort"])
         for port in ports:
@@ -68,7 +70,8 @@ def test_no_private_key_is_in_a_sandbox(cluster) -> None:
 def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster) -> None:
     """The library presents the application's certificate, and the proxy presents its own.
 
-    Neither needs an etcd user to find the members.
+    Neither needs an etcd user to find the members.  The fixture has written key=kept and enabled
+    authentication.
     """
     files = cluster.tls.files
 
@@ -78,6 +81,7 @@ def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster
 
     discovered = until(with_all_members, "discovery finds all three members")
     assert discovered.has_users
+    # The client connects while authentication is off, and must log in once it is on again.
     cluster.etcdctl("auth", "disable")
     with discovery.connect(discovered, user="root", password=PASSWORD, **files) as client:
         cluster.etcdctl("auth", "enable", user="")
@@ -95,6 +99,7 @@ def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster
     _assert_tcp_front_serves_all_clients(cluster)
     logs = [log.read_text() for log in (cluster.folder / "run").rglob("etcd.log")]
     assert logs
+    # The fixture sets client-cert-auth=false, without which the proxy would cause this error.
     assert not [log for log in logs if "cannot find a user" in log]
 
 
@@ -147,7 +152,7 @@ def test_member_hash_comparison_and_backup_verification_work_over_tls(cluster) -
 
 
 def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None:
-    """The new members get their own certificates, and the data is kept."""
+    """The new members get their own certificates, and the key that the fixture wrote is kept."""
     first, *_ = list(cluster.members())
     cluster.destroy(first)
     cluster.wait_until_healthy(without=[first])
@@ -158,6 +163,7 @@ def test_a_dead_member_is_replaced_and_a_lost_majority_reseeded(cluster) -> None
 
 
 def test_a_lost_cluster_is_restored_from_its_backup(cluster) -> None:
+    """The shared cluster has TLS, users and a backup target, and its fixture wrote key=kept."""
     gone = list(cluster.members())
     cluster.destroy_all_members()
     cluster.ctl("restore", "-wait")

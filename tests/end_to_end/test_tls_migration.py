@@ -69,11 +69,10 @@ def assert_has_every_write(cluster: RealCluster) -> None:
 def test_enabling_and_disabling_tls_under_load_loses_no_write(
     tmp_path, version, disable_again
 ) -> None:
-    """One rollout gives the members certificates, the clients switch, and another rollout changes
-    the URLs.
+    """One rollout gives the members certificates, and a second changes their URLs to https.
 
-    A cluster of this version also upgrades etcd and has all features on, so that their combination
-    is tested.
+    With "released", the first release starts the cluster.  With "present", it also has users,
+    volumes, backups and an older etcd, so that their combination is tested.
     """
     tls = Certificates.create(tmp_path / "tls")
     flags = ("-cluster-name=mycluster", *tls.client_flags)
@@ -95,6 +94,7 @@ def test_enabling_and_disabling_tls_under_load_loses_no_write(
         cluster.tls = tls
         with writing(cluster, cluster.identity):
             run_to_completion(cluster, "rollout", "start")
+            # Only the "present" cluster has a user.
             if cluster.user:
                 assert {member["version"] for member in cluster.members().values()} == {VERSION}
                 with running_proxy(stand.master, VERSION, *flags) as default_proxy:
@@ -142,6 +142,7 @@ def test_changing_the_ca_under_load_loses_no_write(tmp_path) -> None:
     both = tmp_path / "both.crt"
     both.write_bytes(b"".join((ca.folder / "ca.crt").read_bytes() for ca in (old, new)))
     with running_cluster(tmp_path, tls=old) as cluster:
+        # Each step has the scheduler's flags, and the identity of a client that writes meanwhile.
         for flags, identity in (
             ((*old.scheduler_flags, f"-ca-cert-file={both}"), old.identity()),
             ((*new.scheduler_flags, f"-ca-cert-file={both}"), old.identity(trusting=both)),
@@ -152,6 +153,7 @@ def test_changing_the_ca_under_load_loses_no_write(tmp_path) -> None:
                 run_to_completion(cluster, "rollout", "start")
         cluster.tls = new
         assert_has_every_write(cluster)
+        # A client certificate from the old CA is now rejected.
         outdated = old.identity(trusting=new.folder / "ca.crt")
         with pytest.raises(GatewayError):
             Gateway(cluster.endpoints()[0], 10.0, tls_identity=outdated).status()

@@ -69,13 +69,18 @@ def test_admin_tls_serves_only_https_and_discovery_still_works(tmp_path) -> None
         )
         assert "paused" in scheduler.ctl(trust, "pause", "-wait")
         host, _, port = scheduler.admin.partition(":")
+        # A request over plain HTTP gets no response.
         assert version_status(host, int(port), None) is None
         discovered = discovery.discover(stand.master, "mycluster", **tls.files)
         assert len(discovered.voters) == 3
 
 
 def test_a_scheduler_uses_mesos_and_zookeeper_over_tls(tmp_path) -> None:
-    """The scheduler heals the cluster as usual, and ctl rejects an untrusted ZooKeeper."""
+    """TLS proxies stand in front of the Mesos master and ZooKeeper, each with its own CA.
+
+    The scheduler heals the cluster through them, and ctl rejects ZooKeeper if it is given Mesos'
+    CA.
+    """
     (tmp_path / "mesos").mkdir()
     (tmp_path / "zk").mkdir()
     with (

@@ -75,9 +75,10 @@ def assert_takes_over(standby: SchedulerProcess, fault: Callable[[], object]) ->
 
 
 def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path: Path) -> None:
-    """The framework and the etcd processes are kept.
+    """Four schedulers are active in turn, and the first three are named after their fault.
 
-    The former active scheduler exits without changing anything.
+    The framework and the etcd processes are kept.  A former active scheduler exits without changing
+    anything.
     """
     with zookeeper(1, tmp_path / "zookeeper") as servers, running_stand(tmp_path) as stand:
         url = servers.url("/made/if/missing")
@@ -91,6 +92,7 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
         assert_takes_over(paused, killed.kill)
         wait_for_status(paused, f"({paused.admin}), version {VERSION}; no standby")
 
+        # `link` is a TCP proxy to ZooKeeper, which `freeze` makes silent.
         with line(servers) as link:
             cut_off = join_election(stand, link.url("/made/if/missing"))
             assert_is_standby(cut_off, paused)
@@ -119,12 +121,17 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
         assert events[0]["time"] < events[-1]["time"]
         assert stand.etcd_pids(*members[1:]) == {name: pids[name] for name in members[1:]}
         assert stand.framework_ids() == framework
+        # Each active scheduler raises the epoch by one.
         assert last.stats()["epoch"] == 4
 
 
 @pytest.mark.ci
 def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path) -> None:
-    """Both schedulers keep their old file.  etcd's default limit would refuse the large value."""
+    """`config apply` changes the settings, while both schedulers keep their old file and flags.
+
+    The standby takes over, and launches a replacement with the applied max-request-bytes.  etcd's
+    default limit would reject the large value.
+    """
     old, new = tmp_path / "old.yaml", tmp_path / "new.yaml"
     old.write_text("cluster-size: 1\nauto-defrag: true\n")
     flags = (token_flag(tmp_path), f"-config={old}")
@@ -144,6 +151,7 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
 
         until(lambda: failover_timeout() == 2 * 86400, "Mesos has the new failover timeout")
         assert_takes_over(second, first.daemon.end)
+        # This finding says that the scheduler's own flags differ from the applied settings.
         assert "configuration" in second.findings()
         second.ctl("replace", "etcd-1", "-wait")
         [member] = wait_until_healthy(second, without=["etcd-1"])["members"]
@@ -175,12 +183,14 @@ def test_exactly_one_of_two_standbys_takes_over(tmp_path: Path) -> None:
         while others:
             leader.kill()
             began = time.monotonic()
+            # `roles` asserts on every call that at most one scheduler is active.
             until(lambda: "leader" in roles(others), "a standby takes over", pause=0.02)
             assert time.monotonic() - began < MAX_TAKEOVER_SECONDS
             leader = others.pop(roles(others).index("leader"))
             for standby in others:
                 assert_is_standby(standby, leader)
             wait_until_healthy(leader)
+        # Each active scheduler raises the epoch by one.
         assert leader.stats()["epoch"] == 3
         assert stand.framework_ids() == framework
         assert stand.etcd_pids(*members) == pids
@@ -195,7 +205,10 @@ def roles(schedulers: list[SchedulerProcess]) -> list[str]:
 
 @pytest.mark.long
 def test_a_dead_member_is_replaced_only_after_zookeeper_returns(tmp_path: Path) -> None:
-    """The scheduler is suspended during the outage, and then resumes without a restart."""
+    """Without ZooKeeper, the scheduler has the role "suspended" and changes nothing.
+
+    Its session survives the outage, so it resumes without a restart.
+    """
     with (
         zookeeper(1, tmp_path / "zookeeper", tick_ms=1500) as servers,
         running_stand(tmp_path) as stand,
@@ -219,6 +232,7 @@ def test_a_dead_member_is_replaced_only_after_zookeeper_returns(tmp_path: Path) 
         wait_until_healthy(scheduler)
         assert stand.etcd_pids(*survivors) == pids
         assert len(listed_voters(stand, scheduler)) == 3
+    # Three minutes of the metrics from the outage raise exactly this alert in Prometheus.
     assert_alerts(Job.unchanging(without_zookeeper, minutes=3), pages="EtcdNobodyActs")
 
 
@@ -260,6 +274,7 @@ def test_a_long_zookeeper_outage_stops_the_scheduler_but_not_etcd(tmp_path: Path
 def test_a_scheduler_behind_published_ports_advertises_those_ports(tmp_path: Path) -> None:
     """Agents, Mesos, operators and the standby get only the host's address, as with a container."""
     listen_ports = free_port(), free_port()
+    # `host` forwards two other ports to `listen_ports`, as a container's host does.
     with (
         closing(Line([("127.0.0.1", port) for port in listen_ports])) as host,
         running_stand(tmp_path) as stand,

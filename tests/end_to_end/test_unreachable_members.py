@@ -70,7 +70,10 @@ def assert_all_kept_and_serving(scheduler: SchedulerProcess) -> None:
 def test_members_keep_serving_when_agent_processes_die(
     apache_mesos: ApacheMesos, stand: Stand
 ) -> None:
-    """First one agent dies, and then all.  The restarted agents recover their executors."""
+    """First one agent process dies, and then all, each time for longer than -member-timeout.
+
+    etcd still serves, so no member is replaced.  The restarted agents recover their executors.
+    """
     (scheduler,) = stand.schedulers
     etcd_pids = stand.etcd_pids(*MEMBERS)
     first, *others = apache_mesos.agents
@@ -84,6 +87,7 @@ def test_members_keep_serving_when_agent_processes_die(
     for agent in apache_mesos.agents:
         agent.start()
     until(lambda: not unreachable_members(scheduler), "the agents are back")
+    # No task has failed, and the etcd processes are the same.
     assert (wait_until_healthy(scheduler)["failed_servers"], stand.etcd_pids(*MEMBERS)) == (
         0,
         etcd_pids,
@@ -99,6 +103,7 @@ def test_members_keep_running_when_the_master_restarts(
     apache_mesos.master.restart()
     until(lambda: unreachable_members(scheduler) == list(MEMBERS), "the new master knows no task")
     until(lambda: not unreachable_members(scheduler), "the agents are back")
+    # No task has failed, and the etcd processes are the same.
     assert (wait_until_healthy(scheduler)["failed_servers"], stand.etcd_pids(*MEMBERS)) == (
         0,
         etcd_pids,
@@ -108,7 +113,7 @@ def test_members_keep_running_when_the_master_restarts(
 def test_the_operator_can_declare_members_dead_after_their_agents_shut_down(
     apache_mesos: ApacheMesos, stand: Stand
 ) -> None:
-    """An agent that unregisters kills its executors without reporting it.
+    """On SIGUSR1, an agent unregisters and kills its executors without reporting that.
 
     This test must run last, because it destroys the shared cluster.
     """

@@ -94,7 +94,10 @@ def password_leaks(cluster: RealCluster) -> list[str]:
 def test_no_member_is_replaced_if_etcd_authentication_locks_the_scheduler_out(
     version: str, tmp_path: Path
 ) -> None:
-    """/healthz reports success and names the missing flag.  No member is stopped or replaced."""
+    """Authentication is enabled, but the scheduler has no -etcd-credentials-file.
+
+    /healthz reports success and names that flag.  No member is stopped or replaced.
+    """
     with cluster_with_short_timeouts(tmp_path, version) as cluster:
         before = cluster.etcd_pids()
         cluster.enable_users(ROOT)
@@ -114,6 +117,7 @@ def test_a_reseed_keeps_the_keys_and_the_users(tmp_path: Path) -> None:
         destroy_members(tmp_path, "etcd-1", "etcd-2")
         until(lambda: cluster.stats()["cluster_reseeds"] == 1, "the cluster is reseeded")
         until(lambda: cluster.stats()["phase"] == "healthy", "the cluster is healthy again")
+        # This read logs in as root.
         assert cluster.value("key") == "kept"
 
 

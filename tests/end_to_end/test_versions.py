@@ -26,10 +26,10 @@ TOO_OLD_MESSAGE = (
 
 @pytest.mark.long
 def test_no_member_is_launched_with_an_etcd_that_is_too_old(tmp_path: Path) -> None:
-    """The old etcd would crash in a loop.
+    """The cluster runs etcd 3.5, and the second scheduler has 3.4.23, which would crash in a loop.
 
-    The scheduler reports the problem and keeps running.  Stopped members wait too, and a scheduler
-    with the right etcd restarts them.
+    That scheduler reports the problem, and launches neither a replacement nor a stopped member.  A
+    third scheduler with the right etcd restarts the members.
     """
     with running_stand(tmp_path) as stand:
         first = stand.start_scheduler()

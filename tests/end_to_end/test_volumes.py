@@ -35,10 +35,10 @@ def reserved_disk(apache_mesos: ApacheMesos) -> dict[str, float]:
 def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
     tmp_path: Path,
 ) -> None:
-    """Each new member gets a volume, and restarts from it after a kill.
+    """The first members have no volumes.
 
-    A replacement or an uninstall destroys the volume, but does not wait for an agent that is marked
-    gone.
+    With VOLUME_FLAGS, each new member gets one.  A replacement or an uninstall destroys the volume,
+    but does not wait for an agent that is marked gone.
     """
     with (
         mesos(tmp_path, agents=4) as apache_mesos,
@@ -54,9 +54,11 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
         until(lambda: "etcd-4" in member_names(scheduler), "the member is replaced")
         before = wait_until_healthy(scheduler)
         assert volume_states(stand) == {"etcd-4": "in use"}
+        # One agent has reserved 512 MB for the volume and 256 MB for the sandbox.
         assert list(reserved_disk(apache_mesos).values()) == [768]
 
         os.kill(executor_process(tmp_path, "etcd-4"), signal.SIGKILL)
+        # After a kill, the same member restarts from its volume in its second task.
         until(
             lambda: _task_of(scheduler.stats(), "etcd-4") == "etcd-4-2",
             "the member is launched again",
@@ -87,9 +89,10 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
 
 @pytest.mark.skipif(not (which("curl") and which("jq")), reason="needs curl and jq")
 def test_the_documented_cleanup_frees_only_unused_volumes(tmp_path: Path) -> None:
-    """A running member of the same framework keeps its volume.
+    """The test creates an unused volume of 64 MB, and runs the script in docs/guide/mesos.md.
 
-    That member has first lost its task and the record, and has restarted from the volume.
+    A running member of the same framework keeps its 768 MB (volume and sandbox).  That member has
+    first lost its task and the record, and has restarted from the volume.
     """
     with (
         mesos(tmp_path, agents=1) as apache_mesos,
@@ -174,6 +177,10 @@ def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, 
 def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
     tmp_path: Path, disk: tuple[str, Path]
 ) -> None:
+    """The agent offers a PATH or MOUNT disk in `folder`, and the member's volume is created there.
+
+    The member restarts from the volume, and an uninstall removes it.
+    """
     kind, folder = disk
     source = {"type": kind.upper(), kind: {"root": str(folder)}}
     scalars = {"cpus": 4, "mem": 4096, "disk": 1024}
@@ -216,6 +223,7 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             scheduler.kill()
             assert stand.start_scheduler(*flags, "-uninstall=mycluster").wait_for_exit() == 0
             assert (folder / "orders.db").read_text() == "paid"
+            # Destroying a MOUNT volume would empty the whole disk, so that volume stays reserved.
             assert bool(reserved_disk(apache_mesos)) == (kind == "mount")
 
 

@@ -25,9 +25,10 @@ from tests.support.waiting import LIMIT
 def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeeper(
     tmp_path: Path,
 ) -> None:
-    """After SIGKILL, the next scheduler reads the same framework and members from the record.
+    """The test registers the master in ZooKeeper by hand, after the scheduler has started.
 
-    It has a ZooKeeper user, so it makes the record writable only by that user.
+    After SIGKILL, the next scheduler reads the same framework and members from the record.  That
+    scheduler has a ZooKeeper user, so it makes the record writable only by that user.
     """
     admin, artifacts = free_port(), free_port()
     address = f"127.0.0.1:{admin}"
@@ -99,7 +100,7 @@ def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeepe
 
 
 def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
-    """The killed master's znode remains for a while.
+    """The leading master is killed, and its znode remains for 1.5 s (`session`).
 
     The framework subscribes to the other master with its old ID, and no etcd is restarted.
     """

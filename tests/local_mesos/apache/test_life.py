@@ -49,6 +49,8 @@ def test_a_task_survives_an_agent_restart_and_can_then_be_killed(tmp_path):
                 for candidate in cluster.agents
                 if candidate.address.startswith(offer["hostname"])
             )
+            # The test executor `e` is fetched, reports TASK_RUNNING, and logs its start to
+            # events.log.
             task = custom_task("t", offer, executor_info("e"), "TASK_RUNNING")
             scheduler.accept(offer, task)
             container = scheduler.wait_for_task_status("t", "TASK_RUNNING")["container_status"]
@@ -90,6 +92,7 @@ def test_command_tasks_report_their_exit_with_mesos_messages(tmp_path):
             scheduler.accept(offer, *tasks)
             for name in commands:
                 scheduler.wait_for_task_status(name, "TASK_RUNNING")
+            # FINAL_STATES expects TASK_FINISHED for "good" and TASK_FAILED for "bad".
             good, bad = (scheduler.wait_for_task_status(n, s) for n, s in FINAL_STATES.items())
             assert good["message"] == "Command exited with status 0"
             assert bad["message"] == "Command exited with status 3"
@@ -123,7 +126,10 @@ def test_agents_return_to_a_restarted_master_at_once(tmp_path):
 
 
 def test_starting_a_master_blocks_until_it_accepts_schedulers(tmp_path):
-    """A recovering master refuses schedulers with 503, although `/health` already succeeds."""
+    """A recovering master refuses schedulers with 503, although `/health` already succeeds.
+
+    `RawScheduler` subscribes once on entry, and raises if it is refused.
+    """
     with mesos(tmp_path, agents=0, master={"registry": "replicated_log"}) as cluster:
         with RawScheduler(cluster.master.address):
             pass
@@ -164,6 +170,7 @@ def test_all_mesos_processes_exit_when_their_parent_is_killed(tmp_path):
             offer = scheduler.wait_for_unused_offer()
             scheduler.accept(offer, custom_task("t", offer, executor_info("e"), "TASK_RUNNING"))
             scheduler.wait_for_task_status("t", "TASK_RUNNING")
+            # These include the master, the agent and the executor.
             assert len(processes_in(tmp_path)) >= 4
             parent.send_signal(signal.SIGKILL)
             parent.wait()

@@ -48,6 +48,11 @@ def fetch(
 
 
 def test_simple_endpoints_respond_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    """Apache Mesos and the embedded Mesos return the same status, main headers and body.
+
+    The paths include /health, /version, redirects and paths that do not exist.
+    """
+
     def scenario(side: Side) -> Json:
         master = {f"master {path}": fetch(side.master, path) for path in MASTER_PATHS}
         agent = {f"agent {path}": fetch(side.agent, path) for path in AGENT_PATHS}
@@ -68,6 +73,11 @@ OPERATOR_CALLS = [
 
 
 def test_the_operator_api_responds_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    """Apache Mesos and the embedded Mesos return the same status, main headers and body.
+
+    OPERATOR_CALLS has simple GET_* calls, malformed calls and invalid teardowns.
+    """
+
     def scenario(side: Side) -> Json:
         responses = {call: fetch(side.master, "/api/v1", call) for call in OPERATOR_CALLS}
         for body in ("frameworkId=nope", "x=1"):
@@ -90,7 +100,7 @@ def field_types(body: bytes) -> Json:
 def test_an_operator_teardown_has_the_same_effects_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
-    """The scheduler's stream ends, and its tasks are killed."""
+    """On Apache and the embedded Mesos, the scheduler's stream ends and its task is killed."""
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
@@ -124,7 +134,10 @@ STATE_CALLS = {
 
 
 def test_state_endpoints_have_the_same_fields_as_on_mesos(tmp_path: Path) -> None:
-    """The clusters are fresh, and each runs one executor with one task."""
+    """Apache and the embedded Mesos are both fresh, and each runs one executor with one task.
+
+    Only the paths and types of the JSON fields are compared, not their values.
+    """
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
@@ -153,6 +166,11 @@ def test_state_endpoints_have_the_same_fields_as_on_mesos(tmp_path: Path) -> Non
 def test_operator_events_have_the_same_order_and_fields_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """An operator subscribes to Apache and to the embedded Mesos, and a framework runs a task.
+
+    The test compares the order in which the event types first appear, and the field types of the
+    framework's and the task's events.
+    """
 
     def scenario(side: Side) -> Json:
         connection = http.client.HTTPConnection(side.master, timeout=60)

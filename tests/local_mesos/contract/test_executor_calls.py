@@ -158,15 +158,21 @@ class ExecutorStandIn:
 
 
 def test_unusual_updates_are_handled_as_on_mesos(assert_same_on_both: AssertSame) -> None:
-    """The response, the forwarded status and the acknowledgement are compared."""
+    """The test acts as an executor, and sends UPDATE calls that each have one changed field.
+
+    Apache and the embedded Mesos must agree on the response, the status that the scheduler gets,
+    and whether the update is acknowledged.
+    """
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:
             sent = []
+            # A change is (path, value).  The first only adds an unknown field.
             for number, change in enumerate([("unknown", 1), *UPDATES]):
                 call = apply_change(executor.update_call(number), change)
                 sent.append((describe_change(change), call, executor.post(call)))
             executor.flush_events()
+            # This update comes last, so the scheduler then has all forwarded updates.
             assert executor.post(executor.update_call(999, "TASK_FINISHED"))[0] == 202
             scheduler.wait_for_task_status("t", "TASK_FINISHED")
             forwarded = {
@@ -179,6 +185,7 @@ def test_unusual_updates_are_handled_as_on_mesos(assert_same_on_both: AssertSame
                 for event in executor.events
                 if "acknowledged" in event
             ]
+            # The first two events are SUBSCRIBED and LAUNCH.
             result: Json = {"events": executor.events[:2]}
             for name, call, response in sent:
                 raw_uuid = call.get("update") and call["update"].get("status", {}).get("uuid")
@@ -196,6 +203,7 @@ def test_unusual_updates_are_handled_as_on_mesos(assert_same_on_both: AssertSame
 def test_the_executor_receives_kill_message_and_shutdown_events_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """The test acts as the executor `e` of task `t`, on Apache and on the embedded Mesos."""
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:
@@ -207,6 +215,7 @@ def test_the_executor_receives_kill_message_and_shutdown_events_as_on_mesos(
             scheduler.call("MESSAGE", **recipient, data="AP8=")
             scheduler.call("SHUTDOWN", **recipient)
             executor.wait_for_event("SHUTDOWN")
+            # Skip SUBSCRIBED and LAUNCH.
             return {"events": executor.events[2:]}
 
     assert_same_on_both(scenario)
@@ -221,7 +230,10 @@ SUBSCRIPTIONS: dict[str, Json] = {
 
 
 def test_an_executor_resubscribes_as_on_mesos(assert_same_on_both: AssertSame) -> None:
-    """The first stream ends.  The agent stores the listed updates that are new to it."""
+    """The test acts as an executor, and subscribes again with valid and malformed bodies.
+
+    Apache and the embedded Mesos must send the same response and the same types of events.
+    """
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler, ExecutorStandIn(side, scheduler) as executor:

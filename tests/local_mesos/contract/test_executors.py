@@ -38,6 +38,10 @@ BAD_COMMANDS: dict[str, Json] = {
 def test_executor_exits_and_launch_failures_are_reported_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """Executors exit at various stages (EXIT_CASES), or cannot be started (BAD_COMMANDS).
+
+    Apache and the embedded Mesos must send the same FAILURE event and task updates for each.
+    """
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
@@ -79,6 +83,11 @@ def wait_for_exit(scheduler: RawScheduler, name: str) -> Json:
 
 
 def test_an_executor_that_never_subscribes_fails_as_on_mesos(tmp_path: Path) -> None:
+    """A "silent" executor runs, but misses the registration timeout of 1 s.
+
+    Apache and the embedded Mesos must send the same FAILURE event and task updates.
+    """
+
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
             offer = scheduler.wait_for_unused_offer()
@@ -92,6 +101,8 @@ def test_an_executor_that_never_subscribes_fails_as_on_mesos(tmp_path: Path) -> 
 def test_a_kill_before_the_task_is_delivered_is_reported_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """A "silent" executor never subscribes, so the agent cannot deliver the task to it."""
+
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
             offer = scheduler.wait_for_unused_offer()
@@ -104,6 +115,7 @@ def test_a_kill_before_the_task_is_delivered_is_reported_as_on_mesos(
 
 
 def test_an_executor_gets_the_same_environment_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    """The step "environment" makes the executor send its environment variables as a message."""
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:

@@ -175,6 +175,12 @@ def post(side: Side, stream_id: str, call: Any, **headers: str) -> tuple[int, by
 def test_calls_with_one_changed_field_are_answered_as_on_mesos(
     assert_same_on_both: AssertSame, kind: str
 ) -> None:
+    """Apache and the embedded Mesos must return the same status and body for each variant.
+
+    A change is (path, value), and sets or removes one field of a valid call.  ANY_CALL changes the
+    fields that all calls share, so one kind of call is enough for it.
+    """
+
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
             valid_call = {
@@ -216,6 +222,10 @@ BODIES: dict[str, bytes] = {
 
 
 def test_unusual_json_bodies_are_answered_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    """Apache and the embedded Mesos return the same status and body for each of BODIES.
+
+    These include syntax errors, invalid Unicode and duplicate keys.  No stream ID is sent.
+    """
     assert_same_on_both(lambda side: {name: post(side, "", body) for name, body in BODIES.items()})
 
 
@@ -232,6 +242,8 @@ HEADERS: dict[str, dict[str, str]] = {
 def test_unusual_headers_and_methods_are_answered_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """Apache and the embedded Mesos agree on missing or unusual Content-Type and Accept headers."""
+
     def scenario(side: Side) -> Json:
         path = "/api/v1/scheduler"
         responses = {
@@ -248,6 +260,7 @@ def test_unusual_headers_and_methods_are_answered_as_on_mesos(
 def test_calls_without_a_valid_subscription_are_refused_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """The second argument of `post` is the Mesos-Stream-Id header, which "" leaves out."""
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
@@ -316,6 +329,11 @@ def send_subscribe(side: Side, call: Json) -> Any:
 
 
 def test_unusual_subscriptions_are_answered_as_on_mesos(assert_same_on_both: AssertSame) -> None:
+    """Each change sets or removes one field of a valid FrameworkInfo.
+
+    Apache and the embedded Mesos must return the same status, and the same first event or error.
+    """
+
     def scenario(side: Side) -> Json:
         responses = {}
         for change in SUBSCRIPTIONS:
@@ -365,7 +383,11 @@ RESUBSCRIBE_CHANGES: list[Change] = [
 def test_resubscribing_with_changed_framework_info_works_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
-    """The same fields may change, and the effect on the first scheduler is the same."""
+    """A second scheduler subscribes with the first one's ID and one changed FrameworkInfo field.
+
+    Apache and the embedded Mesos must agree on the answer, on what /frameworks lists, and on the
+    effect on the first scheduler.
+    """
 
     def scenario(side: Side) -> Json:
         return {

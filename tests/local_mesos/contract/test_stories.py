@@ -97,6 +97,7 @@ def read_state(session: Session) -> MasterState:
 
 
 def test_a_new_framework_gets_an_id_and_an_offer_from_every_agent(start_mesos: StartMesos) -> None:
+    """Each test agent has 4 CPUs, 4096 MB of memory and 100 ports, and is named by its address."""
     session = subscribe(start_mesos(agents=2))
     offers = session.wait_for_event(OffersReceived).offers
     assert len({offer.agent_id for offer in offers}) == 2
@@ -150,6 +151,7 @@ def test_a_framework_that_subscribes_suppressed_gets_no_offers_until_it_revives(
 @needed
 def test_a_framework_that_subscribes_suppressed_still_gets_inverse_offers(tmp_path: Path) -> None:
     """Only Apache Mesos sends inverse offers."""
+    # Start Apache Mesos with one agent and the default ping timeout.
     with closing(RealStand(1, False, tmp_path)) as stand:
         first = subscribe(stand)
         offer = first.run_task("t")
@@ -179,6 +181,7 @@ def test_each_update_waits_for_the_acknowledgement_of_the_previous_one(
     start_mesos: StartMesos,
 ) -> None:
     session = subscribe(start_mesos())
+    # The executor sends these three updates at once.
     session.launch("t", "TASK_STARTING", "TASK_RUNNING", "TASK_FINISHED")
     starting = session.wait_for_status("t", TaskState.STARTING)
     assert starting.uuid
@@ -187,6 +190,7 @@ def test_each_update_waits_for_the_acknowledgement_of_the_previous_one(
     session.submit_and_wait(Acknowledge(status=starting))
     session.acknowledge_until("t", TaskState.RUNNING)
     session.acknowledge_until("t", TaskState.FINISHED)
+    # The master forgets a task once its last update is acknowledged.  "" names no agent.
     session.submit_and_wait(Reconcile(tasks=(("t", ""),)))
     session.wait_for_status("t", TaskState.UNKNOWN, RECONCILIATION)
 
@@ -207,6 +211,10 @@ def test_an_unacknowledged_update_comes_again_when_a_scheduler_subscribes(
 def test_the_rest_of_a_used_offer_is_withheld_and_returns_on_revive(
     start_mesos: StartMesos,
 ) -> None:
+    """The task takes 0.1 CPUs, and its executor 32 MB.
+
+    The launch sets no filter, so Mesos withholds the rest of the offer for its default of 5 s.
+    """
     session = subscribe(start_mesos())
     offer = session.launch("t", "TASK_RUNNING")
     session.assert_no_event(OffersReceived, lambda _: True, seconds=0.5)
@@ -226,6 +234,7 @@ def test_a_kill_is_passed_on_to_the_executor(start_mesos: StartMesos) -> None:
 def test_a_kill_of_an_unknown_task_is_answered_like_a_reconciliation(
     start_mesos: StartMesos,
 ) -> None:
+    """A task that the master does not know is GONE on a registered agent, and otherwise UNKNOWN."""
     session = subscribe(start_mesos())
     offer = session.wait_for_offer()
     session.submit_and_wait(Kill(task_id="none", agent_id=offer.agent_id))
@@ -235,11 +244,14 @@ def test_a_kill_of_an_unknown_task_is_answered_like_a_reconciliation(
 
 
 def test_reconciliation_reports_running_gone_and_unknown_tasks(start_mesos: StartMesos) -> None:
+    """A task that the master does not know is GONE on a registered agent, and otherwise UNKNOWN."""
     session = subscribe(start_mesos())
     offer = session.run_task("t")
+    # Each pair is a task ID and an agent ID.
     tasks = (("t", offer.agent_id), ("none", offer.agent_id), ("none2", "no-such-agent"))
     session.submit_and_wait(Reconcile(tasks=tasks))
     known = session.wait_for_status("t", TaskState.RUNNING, RECONCILIATION)
+    # An update from the master has no UUID, because it needs no acknowledgement.
     assert (known.uuid, known.source) == ("", "SOURCE_MASTER")
     session.wait_for_status("none", TaskState.GONE, RECONCILIATION)
     session.wait_for_status("none2", TaskState.UNKNOWN, RECONCILIATION)
@@ -248,14 +260,17 @@ def test_reconciliation_reports_running_gone_and_unknown_tasks(start_mesos: Star
     (framework,) = read_state(session).frameworks
     (listed,) = framework.tasks
     assert (listed.id, listed.agent_id, listed.state) == ("t", offer.agent_id, TaskState.RUNNING)
+    # `run_task` gives every task this label.
     assert dict(listed.labels) == {"role": "test"}
 
 
 def test_an_offer_can_be_used_for_only_one_launch(start_mesos: StartMesos) -> None:
     session = subscribe(start_mesos())
+    # `launch` returns the offer that it has used.
     offer = session.launch("t", "TASK_RUNNING")
     session.submit_and_wait(Launch(offer_ids=(offer.id,), tasks=(session.build_task(offer, "t2"),)))
     dropped = session.wait_for_status("t2", TaskState.DROPPED, "REASON_INVALID_OFFERS")
+    # An update from the master has no UUID, because it needs no acknowledgement.
     assert (dropped.uuid, dropped.source) == ("", "SOURCE_MASTER")
 
 
@@ -280,6 +295,10 @@ BAD_TASKS: dict[str, tuple[dict[str, Any], str]] = {
 def test_invalid_tasks_fail_and_a_valid_task_in_the_same_launch_runs(
     start_mesos: StartMesos,
 ) -> None:
+    """Each of BAD_TASKS has an invalid ID, agent or resources, and the start of Mesos' message.
+
+    One of them repeats the ID of the running task `t`.
+    """
     session = subscribe(start_mesos())
     session.run_task("t")
     session.submit_and_wait(Revive())
@@ -349,6 +368,7 @@ def test_a_scheduler_that_exceeds_its_failover_timeout_loses_its_framework(
 def test_a_task_on_a_lost_agent_is_unreachable_until_the_agent_reregisters(
     start_mesos: StartMesos,
 ) -> None:
+    """The only agent is frozen, and misses the master's pings for 2 s (`short_pings`)."""
     stand = start_mesos(short_pings=True)
     session = subscribe(stand)
     offer = session.run_task("t")
@@ -357,7 +377,9 @@ def test_a_task_on_a_lost_agent_is_unreachable_until_the_agent_reregisters(
     assert (lost.uuid, lost.message) == ("", "health check timed out")
     assert session.wait_for_event(AgentLost).agent_id == offer.agent_id
     master_state = read_state(session)
+    # No agent is registered, and one is unreachable.
     assert (master_state.registered_agents, master_state.unreachable_agents) == (frozenset(), 1)
+    # The answer is UNREACHABLE with the agent's ID, and UNKNOWN without it.
     session.submit_and_wait(Reconcile(tasks=(("t", offer.agent_id), ("t", ""))))
     session.wait_for_status("t", TaskState.UNREACHABLE, RECONCILIATION)
     session.wait_for_status("t", TaskState.UNKNOWN, RECONCILIATION)
@@ -373,6 +395,7 @@ def test_offers_are_rescinded_as_soon_as_their_agent_dies(start_mesos: StartMeso
     stand = start_mesos()
     session = subscribe(stand)
     offer = session.wait_for_offer()
+    # Kill the process of agent 1, which is the only agent.
     stand.kill(1)
     session.wait_for_event(OfferRescinded, lambda event: event.offer_id == offer.id)
 
@@ -380,7 +403,11 @@ def test_offers_are_rescinded_as_soon_as_their_agent_dies(start_mesos: StartMeso
 def test_a_restarted_agent_keeps_only_tasks_that_executors_reregister(
     start_mesos: StartMesos,
 ) -> None:
-    """A task is GONE if its executor stays away, and DROPPED if the executor never reports it."""
+    """A task is GONE if its executor stays away, and DROPPED if the executor never reports it.
+
+    In mode "once" an executor does not resubscribe, and in mode "forgets" it resubscribes without
+    listing its task.  The step "message:" sends a message, but no status update.
+    """
     stand = start_mesos()
     session = subscribe(stand)
     offer = session.wait_for_offer()
@@ -400,6 +427,7 @@ def test_a_restarted_agent_keeps_only_tasks_that_executors_reregister(
     assert gone.reason == "REASON_EXECUTOR_REREGISTRATION_TIMEOUT"
     assert gone.message == "Executor did not reregister within 2secs"
     lost = session.wait_for_event(ExecutorLost, lambda event: event.executor_id == "executor-away")
+    # The agent has killed the executor with SIGKILL.
     assert lost.wait_status == 9
     dropped = session.acknowledge_until("forgotten", TaskState.DROPPED)
     assert (dropped.source, dropped.reason) == ("SOURCE_AGENT", "REASON_AGENT_RESTARTED")
@@ -416,9 +444,14 @@ def test_a_restarted_agent_keeps_only_tasks_that_executors_reregister(
 
 
 def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(start_mesos: StartMesos) -> None:
-    """The agent crashes when SUBSCRIBE lists the refused update."""
+    """In mode "uuid8", the executor's updates have UUIDs of version 8, so the task stays STAGING.
+
+    After the agent's restart, the executor's SUBSCRIBE lists the refused update, and the agent
+    crashes.
+    """
     stand = start_mesos()
     session = subscribe(stand)
+    # The message follows the update, so its arrival shows that the update was sent.
     session.launch("t", "TASK_RUNNING", "message:sent", mode="uuid8")
     session.wait_for_event(ExecutorSaid)
     session.submit_and_wait(Reconcile(tasks=()))
@@ -430,6 +463,7 @@ def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(start_mesos: St
 def test_an_executor_that_exits_fails_its_task(start_mesos: StartMesos) -> None:
     session = subscribe(start_mesos())
     offer = session.wait_for_offer()
+    # Each value is the executor's last step and its wait status.  Exit code 3 gives 3 << 8.
     exits = {"killed": ("signal:9", 9), "failed": ("exit:3", 768)}
     tasks = [
         session.build_task(offer, name, "TASK_RUNNING", last_step)
@@ -450,6 +484,10 @@ def test_an_executor_that_exits_fails_its_task(start_mesos: StartMesos) -> None:
 def test_an_executor_can_ignore_a_task_kill_but_is_killed_if_it_ignores_a_shutdown(
     start_mesos: StartMesos,
 ) -> None:
+    """A "stubborn" executor ignores both KILL and SHUTDOWN.
+
+    After SHUTDOWN and a grace period of 0.5 s, the agent kills it with SIGKILL (9).
+    """
     session = subscribe(start_mesos())
     offer = session.run_task("t", mode="stubborn")
     session.submit_and_wait(Kill(task_id="t", agent_id=offer.agent_id))
@@ -460,6 +498,10 @@ def test_an_executor_can_ignore_a_task_kill_but_is_killed_if_it_ignores_a_shutdo
 
 
 def test_framework_messages_reach_the_executor_and_the_scheduler(start_mesos: StartMesos) -> None:
+    """The test executor echoes each message.
+
+    The master also accepts one for an unknown executor.
+    """
     session = subscribe(start_mesos())
     offer = session.run_task("t")
     session.submit_and_wait(
@@ -499,6 +541,7 @@ def test_a_new_master_reconciles_a_task_only_after_its_agent_reregisters(
         session.submit_and_wait(Launch(offer_ids=(offer.id,), tasks=(task,)))
         session.acknowledge_until(name, TaskState.RUNNING)
     present, absent = offers
+    # `pause` takes the agent's number.  Only the address of agent 1 ends with 1.
     number = 1 if absent.hostname.endswith("1") else 2
     stand.pause(number)
     stand.fail_over()
@@ -507,6 +550,7 @@ def test_a_new_master_reconciles_a_task_only_after_its_agent_reregisters(
     resubscribe(stand, session)
     session.wait_for_offer(present.agent_id)
     master_state = read_state(session)
+    # An outstanding agent is in the master's registry, but has not registered again.
     assert (master_state.registered_agents, master_state.outstanding_agents) == (
         {present.agent_id},
         1,
@@ -532,6 +576,7 @@ def fail_over(stand: Stand, session: Session) -> None:
 def test_an_exited_task_is_listed_until_its_update_is_acknowledged(start_mesos: StartMesos) -> None:
     stand = start_mesos()
     session = subscribe(stand)
+    # The executor sends TASK_FAILED.  The test acknowledges it only after a master failover.
     session.launch("t", "TASK_FAILED")
     session.wait_for_status("t", TaskState.FAILED)
     fail_over(stand, session)
@@ -544,7 +589,11 @@ def test_an_exited_task_is_listed_until_its_update_is_acknowledged(start_mesos: 
 def test_an_agent_that_is_marked_gone_after_a_failover_stays_outstanding(
     start_mesos: StartMesos,
 ) -> None:
-    """The master does not even answer a reconciliation of the agent's tasks."""
+    """The new master waits for the dead agent to register again, even after MARK_AGENT_GONE.
+
+    It does not answer a reconciliation of that agent's tasks, so the first answer is for the second
+    task.
+    """
     stand = start_mesos()
     session = subscribe(stand)
     agent_id = session.wait_for_offer().agent_id
@@ -559,6 +608,10 @@ def test_an_agent_that_is_marked_gone_after_a_failover_stays_outstanding(
 
 
 def test_a_drained_agent_stays_deactivated_after_a_restart(start_mesos: StartMesos) -> None:
+    """The drained agent and the master both restart.
+
+    `withheld` lists the agents whose resources the master does not offer, each with the reason.
+    """
     stand = start_mesos()
     session = subscribe(stand)
     agent_id = session.wait_for_offer().agent_id
@@ -595,6 +648,9 @@ def unacknowledged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Session
 @pytest.mark.real
 @needed
 def test_an_unacknowledged_update_is_resent_after_a_timeout(unacknowledged: Session) -> None:
-    """The timeout is 10 s, and Mesos has no option to shorten it."""
+    """The fixture has launched `t`, and never acknowledges its TASK_RUNNING.
+
+    Each wait consumes one update.  The timeout is 10 s, and Mesos has no option to shorten it.
+    """
     running = unacknowledged.wait_for_status("t", TaskState.RUNNING)
     assert unacknowledged.wait_for_status("t", TaskState.RUNNING) == running

@@ -61,7 +61,11 @@ TASKS: list[Change] = [
 
 
 def test_each_task_of_one_accept_is_validated_as_on_mesos(assert_same_on_both: AssertSame) -> None:
-    """The valid tasks share one executor."""
+    """Each task has one changed field, given as (path, value).
+
+    The first is an ordinary task.  Apache and the embedded Mesos must send the same first status
+    for each.  The valid tasks share one executor.
+    """
 
     def scenario(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
@@ -111,6 +115,10 @@ BAD_RESOURCES: list[Json] = [
 def test_invalid_resources_fail_the_whole_launch_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """Each launch has a valid task, and one with a resource such as -1 CPUs or overlapping ports.
+
+    Apache and the embedded Mesos must send the same first status for both tasks.
+    """
 
     def scenario(side: Side) -> Json:
         results = {}
@@ -138,6 +146,10 @@ OFFERS: dict[str, list[str]] = {
 def test_an_accept_of_invalid_offers_drops_its_task_as_on_mesos(
     assert_same_on_both: AssertSame,
 ) -> None:
+    """Each ACCEPT names no offer, an unknown offer, or the valid offer ("mine") twice.
+
+    Apache and the embedded Mesos must send the same first status for the task.
+    """
 
     def scenario(side: Side) -> Json:
         results = {}
@@ -162,6 +174,7 @@ def test_unknown_tasks_are_reported_as_on_mesos(assert_same_on_both: AssertSame)
 
     def scenario(side: Side) -> Json:
         results = {}
+        # The second framework has only MULTI_ROLE, so it is not PARTITION_AWARE.
         for capabilities in (CAPABILITIES, CAPABILITIES[:1]):
             capability_list = [{"type": name} for name in capabilities]
             with RawScheduler(side.master, capabilities=capability_list) as scheduler:

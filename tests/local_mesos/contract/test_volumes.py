@@ -102,7 +102,11 @@ def finish_task_on_volume(stand: Stand) -> Session:
 
 
 def test_a_volume_outlives_its_task_and_the_agents_daemon(stand: Stand) -> None:
-    """One call reserves, creates and launches.  The reservations are offered with the volume."""
+    """One call reserves CPUs, memory and disk, creates a volume, and launches a task that finishes.
+
+    The reservations and the volume (RESERVED_AMOUNTS) are offered again, also after agent 1
+    restarts.
+    """
     session = finish_task_on_volume(stand)
     wait_for_reservations(session, RESERVED_AMOUNTS)
     stand.restart(1)
@@ -110,7 +114,10 @@ def test_a_volume_outlives_its_task_and_the_agents_daemon(stand: Stand) -> None:
 
 
 def test_after_teardown_a_volume_is_offered_only_within_its_role(stand: Stand) -> None:
-    """Another framework of the role can destroy the volume and unreserve the resources."""
+    """A framework of the role `etcd` leaves a volume and reservations (RESERVED_AMOUNTS) behind.
+
+    `successor` has that role too, so it can destroy the volume and unreserve the resources.
+    """
     finish_task_on_volume(stand).submit_and_wait(Teardown())
     without_role = subscribe(stand, role="")
     assert reserved_amounts(without_role.wait_for_offer()) == {}
@@ -132,6 +139,7 @@ def test_after_teardown_a_volume_is_offered_only_within_its_role(stand: Stand) -
 
 
 def test_an_oversized_volume_fails_its_task_and_leaves_the_reservation(stand: Stand) -> None:
+    """The launch reserves 0.1 CPUs, 64 MB of memory and 512 MB of disk for a volume of 1024 MB."""
     session = subscribe(stand)
     offer = session.wait_for_offer()
     task = task_on_volume(session, offer, size=1024.0)

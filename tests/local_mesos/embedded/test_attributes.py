@@ -98,7 +98,10 @@ def offers_by_host(mesos: EmbeddedMesos, agents: int, *capabilities: str) -> dic
 
 
 def test_offers_and_endpoints_show_attributes_and_domains(tmp_path: Path) -> None:
-    """Repeated options are assigned to agents round-robin.  %n is the agent's number."""
+    """Repeated options are assigned to agents round-robin.
+
+    %n is the agent's number.  The master has the first domain, EU_1.
+    """
     with running(
         tmp_path,
         master_port=0,
@@ -124,6 +127,10 @@ def test_offers_and_endpoints_show_attributes_and_domains(tmp_path: Path) -> Non
 
 
 def test_remote_regions_are_offered_only_to_region_aware_frameworks(tmp_path: Path) -> None:
+    """The master has the first domain, so the second agent (127.0.0.12) is in a remote region.
+
+    `offers_by_host` waits for that number of offers, with the given capabilities.
+    """
     with running(
         tmp_path, master_port=0, agent_port=0, agents=2, domains=["eu/1", "us/1"]
     ) as mesos:

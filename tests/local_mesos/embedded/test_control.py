@@ -58,7 +58,10 @@ def task_states_since(scheduler: RawScheduler, task_id: str, since: int) -> list
 def test_a_silent_agent_is_reported_lost_and_its_task_returns_with_it(
     start_mesos: StartMesos, action: str, aware: bool
 ) -> None:
-    """A framework without PARTITION_AWARE gets TASK_LOST instead of TASK_UNREACHABLE."""
+    """The agent misses the master's pings, because it is cut off ("lose") or frozen ("pause").
+
+    A framework without PARTITION_AWARE gets TASK_LOST instead of TASK_UNREACHABLE.
+    """
     mesos = start_mesos()
     capabilities = [{"type": "MULTI_ROLE"}] + [{"type": "PARTITION_AWARE"}] * aware
     with RawScheduler(mesos.master, capabilities=capabilities) as scheduler:
@@ -106,6 +109,12 @@ def get_with_short_timeout(address: str) -> None:
 def test_a_restarted_agent_recovers_live_executors_and_reports_the_rest(
     start_mesos: StartMesos,
 ) -> None:
+    """Four tasks run when the agent is killed.
+
+    The executor of "rec" resubscribes later.  That of "norec" does not (mode "once"), and the
+    restarted agent kills it.  The executor of "dead" and the shell command exit while the agent is
+    down.
+    """
     mesos = start_mesos(ping_timeouts_max=50, executor_shutdown_grace_period=2)
     with RawScheduler(mesos.master) as scheduler:
         offer = scheduler.wait_for_unused_offer()
@@ -180,10 +189,12 @@ def test_without_checkpoint_a_dead_agent_loses_its_tasks(start_mesos: StartMesos
 
 
 def test_losing_a_machine_kills_its_processes_and_fails_its_tasks(start_mesos: StartMesos) -> None:
-    """TASK_FAILED is reported when the machine returns."""
+    """`agent/gone` switches the machine off.  TASK_FAILED is reported when the machine returns."""
     mesos = start_mesos(agents=2, ping_timeouts_max=50)
     with RawScheduler(mesos.master) as scheduler:
+        # The step "child" makes the executor start a child process, and log its PID.
         offer = launch_and_wait(scheduler, "t", "child")
+        # Agent n has the address 127.0.0.(10 + n).
         agent = f"agent{int(offer['hostname'].split('.')[-1]) - 10}"
         child_entries = until(
             lambda: [o for o in executor_log(mesos, "e-t") if "child" in o], "the child"
@@ -206,6 +217,7 @@ def test_after_a_master_failover_the_framework_recovers_its_tasks(start_mesos: S
         launch_and_wait(scheduler, "t")
         before = get_json(mesos.master, "/state")["id"]
         event_index = len(scheduler.events)
+        # The new master recovers for 1.5 s, and the agents would register 60 s after that.
         answer = control(mesos, "master/failover", recovery=1.5, agents_after=60)
         assert scheduler.wait_end().startswith("EOF"), "no last chunk"
         state = get_json(mesos.master, "/state")
@@ -239,9 +251,9 @@ def test_after_a_master_failover_the_framework_recovers_its_tasks(start_mesos: S
 
 
 def test_a_new_master_remembers_unreachable_agents(start_mesos: StartMesos) -> None:
-    """The registry lists the unreachable agents.
+    """The agent is cut off before a master failover, and the registry lists it as unreachable.
 
-    Master::_recover copies `registry.unreachable()` into `slaves.unreachable`, and
+    Mesos' Master::_recover copies `registry.unreachable()` into `slaves.unreachable`, and only
     `registry.slaves()` into `slaves.recovered`.
     """
     mesos = start_mesos(agents=2)
@@ -320,6 +332,7 @@ def test_messages_can_be_dropped_or_delayed_and_offers_rescinded(start_mesos: St
         scheduler.accept(offer, command_task("late", offer, "true"))
         message = scheduler.wait_for_task_status("late", "TASK_DROPPED")["message"]
         assert message.endswith(f"Offer {offer['id']['value']} is no longer valid")
+        # Each of the two rules applied to one message, so none is left to clear.
         assert control(mesos, "messages/clear") == {"cleared": 0}
 
 
@@ -343,6 +356,7 @@ def test_an_invalid_control_call_gets_400_with_a_one_line_error(
     assert status == 400
     assert answer.decode().startswith(text)
     assert answer.count(b"\n") == 1
+    # The call has affected none of the three agents.
     agents = get_json(address, "/control/agents")["agents"]
     assert [agent["state"] for agent in agents] == ["up", "up", "up"]
 
@@ -365,6 +379,9 @@ def test_the_embedded_mesos_rejects_invalid_options(
 
 
 def test_a_start_on_a_busy_port_names_the_address_and_leaks_nothing(tmp_path: Path) -> None:
+    """The port is in use only on the second agent's address, so the first agent has already
+    started.  Its port on 127.0.0.11 must be free again, and no thread may remain.
+    """
     before = set(threading.enumerate())
     port = free_port()
     with socket.socket() as taken:
@@ -382,6 +399,7 @@ def test_a_start_on_a_busy_port_names_the_address_and_leaks_nothing(tmp_path: Pa
 
 
 def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> None:
+    """The executor ignores SHUTDOWN ("stubborn") and starts a child process.  It logs both PIDs."""
     with running(tmp_path, agents=1, **QUICK) as mesos:
         scheduler = RawScheduler(mesos.master)
         scheduler.subscribe()
@@ -405,7 +423,7 @@ def test_stopping_kills_all_executors_and_closes_all_ports(tmp_path: Path) -> No
 
 @pytest.mark.parametrize("turns", range(5))
 def test_killing_a_listener_closes_its_client_connections(turns: int) -> None:
-    """This holds at every stage of accepting the connection."""
+    """The event loop runs `turns` times before the kill, to reach each stage of accepting."""
 
     async def connect_and_kill() -> None:
         listener = Listener("127.0.0.1", 0, Endpoints("/"))

@@ -96,12 +96,17 @@ def test_later_tasks_get_a_cached_copy_without_a_request(
         assert (sandbox / "etcd").read_bytes() == CONTENT
         assert (sandbox / "etcd").stat().st_mode & 0o777 == 0o755
         (sandbox / "etcd").write_bytes(b"spoilt")
+    # Only the first fetch reaches the server: a HEAD for the size, and a GET.
     assert server.methods == ["HEAD", "GET"]
 
 
 def test_concurrent_fetches_share_one_download(
     fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path]
 ) -> None:
+    """The server holds its responses back until all three fetches have started.
+
+    One download is a HEAD for the size, and a GET.
+    """
     server.may_respond.clear()
     sandboxes = [make_sandbox(str(number)) for number in range(3)]
     fetches = [fetcher.fetch(cached_uris(server), sandbox) for sandbox in sandboxes]
@@ -115,6 +120,7 @@ def test_concurrent_fetches_share_one_download(
 def test_an_uncacheable_file_is_fetched_directly_into_each_sandbox(
     fetcher: Fetcher, server: FileServer, make_sandbox: Callable[[str], Path], broken: str
 ) -> None:
+    """The cache needs the file's size from a HEAD request, so each fetch tries that first."""
     if broken == "no size":
         server.sends_content_length = False
     else:

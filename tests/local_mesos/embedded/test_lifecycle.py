@@ -144,7 +144,11 @@ COMMANDS = {
 def test_killing_the_embedded_mesos_ends_all_task_processes(
     tmp_path: Path, signal_number: int, command: str
 ) -> None:
-    """Killing the host process stops every container, including child processes."""
+    """The process that runs the embedded Mesos gets SIGTERM (15) or SIGKILL (9).
+
+    Its task has children that are hard to find: one in its own session, or all without an
+    environment.
+    """
     script = (
         "import sys, time\n"
         "from etcdmesos.local_mesos.embedded import running\n"

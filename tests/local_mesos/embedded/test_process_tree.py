@@ -38,6 +38,10 @@ def slow_server(sandbox, port):
 
 
 def test_kill_waits_for_a_process_that_it_found_by_its_sandbox(tmp_path):
+    """`kill` gets no PID, and finds the server by the MESOS_SANDBOX in its environment.
+
+    The server frees 256 MiB before its port closes, so the port is closed only if `kill` waits.
+    """
     port = free_port()
     with slow_server(tmp_path / "sandbox", port):
         process_tree.kill(set(), directories=(f"{tmp_path}/",))
@@ -45,6 +49,10 @@ def test_kill_waits_for_a_process_that_it_found_by_its_sandbox(tmp_path):
 
 
 def test_kill_waits_for_threads_that_outlive_the_main_thread(tmp_path):
+    """Closing the server's input ends only its main thread, so the process looks like a zombie.
+
+    Another thread keeps the port open, and the server is slow to exit.
+    """
     port = free_port()
     with slow_server(tmp_path / "sandbox", port) as process:
         process.stdin.close()

@@ -51,6 +51,10 @@ def agent_resources() -> Resources:
 
 
 def test_resource_arithmetic_has_no_rounding_errors() -> None:
+    """Scalars are stored in thousandths, so `part` has 0.1 of the agent's 1 CPU.
+
+    The rest does not contain `part`, because its two ports are taken.
+    """
     rest = agent_resources()
     part = Resources({"cpus": 100, "mem": 32000}, {"ports": ((31005, 31006),)})
     for _ in range(1000):
@@ -62,7 +66,10 @@ def test_resource_arithmetic_has_no_rounding_errors() -> None:
 
 
 def test_resources_print_as_mesos_does() -> None:
-    """The formats are those of TASK_ERROR messages and of /state."""
+    """The agent has 1 CPU, 1024 MB of memory and the ports 31000 to 31099.
+
+    `describe` has the format of TASK_ERROR messages, and `summary` that of /state.
+    """
     assert resources.describe(agent_resources(), "*") == (
         "ports(allocated: *):[31000-31099]; cpus(allocated: *):1; mem(allocated: *):1024"
     )
@@ -71,6 +78,7 @@ def test_resources_print_as_mesos_does() -> None:
 
 
 def test_unreserved_resources_do_not_contain_reserved_ones() -> None:
+    """The agent has 1 unreserved CPU.  Parsing also rejects a resource of type SET."""
     reserved = [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 0.5}, "role": "r"}]
     assert not agent_resources().contains(resources.parse(reserved))
     with pytest.raises(ValueError, match="SET"):
@@ -78,6 +86,7 @@ def test_unreserved_resources_do_not_contain_reserved_ones() -> None:
 
 
 def test_disk_and_ports_alone_are_not_offered() -> None:
+    """An offer needs CPUs or memory, and `agent_resources` has both."""
     assert offers.is_allocatable(agent_resources())
     assert not offers.is_allocatable(Resources({"disk": 10**9}, {"ports": ((1, 9),)}))
 
@@ -87,7 +96,11 @@ def status(uuid: str, state: str = "TASK_RUNNING") -> Json:
 
 
 def test_a_status_update_is_resent_until_acknowledged_before_the_next_is_sent() -> None:
-    """The first update is resent with backoff and the latest state until it is acknowledged."""
+    """Task "t" of framework "f" has two updates, with the UUIDs "a" and "b".
+
+    Update "a" is resent with the task's latest state until it is acknowledged.  The interval starts
+    at 10 s, and doubles up to 600 s.
+    """
     clock, sent = Clock(), []
 
     def send(update: StatusUpdate) -> None:
@@ -100,11 +113,13 @@ def test_a_status_update_is_resent_until_acknowledged_before_the_next_is_sent() 
     clock.run_until(2000.0)
     assert [when for when, _, _ in sent] == [0, 10, 30, 70, 150, 310, 630, 1230, 1830]
     assert {(uuid, latest) for _, uuid, latest in sent[1:]} == {("a", "TASK_FINISHED")}
+    # An acknowledgement of "b" is ignored while "a" is pending.
     assert updates.acknowledge("f", "t", "b") is None
     assert updates.acknowledge("f", "t", "a") == status("a")
     assert sent[-1] == (2000.0, "b", "TASK_FINISHED")
     assert updates.acknowledge("f", "t", "b")
     clock.run_until(4000.0)
+    # Nothing was sent after the last acknowledgement.
     assert sent[-1][0] == 2000.0
 
 
