@@ -18,6 +18,7 @@ from tests.simulation.scenarios.quorum_risks import phase
 def test_the_cluster_becomes_healthy_again_after_each_failure_scenario(
     scenario: Callable[[], World],
 ) -> None:
+    """Each scenario breaks a simulated cluster, while oracles check for lost writes."""
     world = scenario()
-    settle(world, 300.0)
+    settle(world, 300.0)  # ends all faults, and allows 300 s for the recovery
     assert phase(world) == "healthy"

@@ -34,6 +34,11 @@ def backup_count(world):
 
 
 def test_a_finding_lasts_from_the_change_until_the_rollout_and_reset_returns_to_the_flags():
+    """Three members start with 1 CPU each.
+
+    Applied settings outrank a new scheduler's flags until `config reset`.  Running members get a
+    new CPU limit only through a rollout.
+    """
     world = running_cluster()
     assert "sandbox-cpu-limit 1 -> 0.9 (needs a rollout)" in apply_settings(
         world, sandbox_cpu_limit=0.9
@@ -46,19 +51,22 @@ def test_a_finding_lasts_from_the_change_until_the_rollout_and_reset_returns_to_
     assert finding_text(world) == ""
 
     world.operator.reset_config()
-    run_until(world, lambda: cpus(world) == [0.9] * 3 + [0.5] * 2)
+    run_until(world, lambda: cpus(world) == [0.9] * 3 + [0.5] * 2)  # the flags add two members
     assert "(cpus 0.9 -> 0.5)" in finding_text(world)
 
 
 def test_a_successor_with_other_options_is_a_finding_without_applied_settings():
+    """The new scheduler's flags have an etcd option that the running members lack."""
     world = running_cluster()
     restart_with_flags(world, etcd_options=(f"--{APPLIED_OPTION}",))
     assert f"(with --{APPLIED_OPTION})" in finding_text(world)
 
 
 def test_members_whose_spread_violates_a_new_constraint_are_replaced_as_advised():
+    """All three members start in one zone, and the new constraint requires three zones."""
     world = running_cluster(agents=9, zones=3, constraints="@zone:CLUSTER")
     apply_settings(world, constraints=("@zone:GROUP_BY:3",))
+    # The oracles must check placements against the new constraint, too.
     world.ledger.settings = evolve(world.ledger.settings, constraints=parse("@zone:GROUP_BY:3"))
     for name in ("etcd-3", "etcd-2"):
         run_until(world, lambda: finding_text(world))
@@ -69,6 +77,11 @@ def test_members_whose_spread_violates_a_new_constraint_are_replaced_as_advised(
 
 
 def test_a_change_stops_a_rollout_which_can_then_be_undone():
+    """A rollout lowers the members' CPUs from 1.
+
+    A change that does not affect the members' tasks lets it continue, but another CPU limit stops
+    it.
+    """
     world = running_cluster()
     apply_settings(world, sandbox_cpu_limit=REDUCED_CPUS)
     world.operator.send(RolloutAsked, action="start")
@@ -83,6 +96,11 @@ def test_a_change_stops_a_rollout_which_can_then_be_undone():
 
 @pytest.mark.parametrize("applied_before", [False, True])
 def test_a_file_that_undoes_a_resize_is_pointed_out_once(applied_before):
+    """A settings file with size 1 is applied after `resize 3`.
+
+    The response lists the size under "these undo a later resize, config set or config unset".  The
+    next file gets no such note.
+    """
     world = running_cluster(size=1)
     if applied_before:
         apply_settings(world, cluster_size=1)
@@ -93,6 +111,10 @@ def test_a_file_that_undoes_a_resize_is_pointed_out_once(applied_before):
 
 
 def test_a_reverted_size_takes_effect_but_does_not_undo_the_resize_command():
+    """The flag -cluster-size may return to an earlier value.
+
+    But after `resize 4`, a value that was used before is only reported in a finding.
+    """
     world = running_cluster(size=5)
     for size in (3, 5, 3):
         restart_with_flags(world, cluster_size=size)
@@ -107,6 +129,7 @@ def test_a_reverted_size_takes_effect_but_does_not_undo_the_resize_command():
 
 
 def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
+    """Each member needs its own agent, so five members do not fit on three agents."""
     world = World(Options(seed=1, elected=False, agents=3, cluster_size=5))
     world.start()
     world.run(30.0)
@@ -116,6 +139,7 @@ def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
 
 
 def test_a_shorter_backup_interval_does_not_wait_for_the_longer_one():
+    """The interval drops from 3600 s to 60 s.  `run_until` fails after 400 simulated seconds."""
     world = running_cluster(**BACKUPS)
     before = backup_count(world)
     apply_settings(world, backup_interval=60.0)
@@ -123,30 +147,40 @@ def test_a_shorter_backup_interval_does_not_wait_for_the_longer_one():
 
 
 def test_the_change_log_can_be_turned_off_and_on():
+    """The cluster starts with a change log.
+
+    The `follower` is the part of the scheduler that reads etcd's changes and stores that log.
+    """
     world = running_cluster(**BACKUPS)
     assert "acknowledge protection" in apply_settings(world, change_log_interval=0.0)
-    run_until(world, lambda: world.scheduler.model.follower.tail is None)
+    run_until(world, lambda: world.scheduler.model.follower.tail is None)  # it has stopped reading
     world.run(20.0)
     assert world.scheduler.model.follower.phase == "waiting"
     newest = max(write.revision for write in world.ledger.acknowledged.values())
-    apply_settings(world)
+    apply_settings(world)  # the original settings turn the log on again
     run_until(world, lambda: world.scheduler.model.follower.restorable_revision > newest)
     settle(world)
 
 
 def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
+    """Two of three members lose power in a cluster that has a change log."""
     world = running_cluster(**BACKUPS)
     for name in ("etcd-1", "etcd-2"):
         world.mesos.power_off(executors_by_member(world)[name].container.host.name)
     world.run(15.0)
     assert "refused: -change-log-interval=0" in apply_settings(world, change_log_interval=0.0)
-    assert saved_record(world).config is None
+    assert saved_record(world).config is None  # nothing was applied
     assert "auto-reseed true -> false" in apply_settings(world, auto_reseed=False)
-    world.run(400.0)
+    world.run(400.0)  # long enough for an automatic reseed
     assert saved_record(world).reseeds == ()
 
 
 def test_one_member_per_agent_is_refused_while_members_share_one():
+    """Three members run on two agents.
+
+    `config apply` refuses the setting, and a new scheduler that has it as a flag exits with status
+    2 when it loads the record.
+    """
     world = running_cluster(agents=2, single_instance=False)
     assert "refused: two members run on one agent" in apply_settings(
         world, single_instance_per_slave=True
@@ -168,6 +202,10 @@ def test_a_quota_below_the_size_of_the_database_is_refused():
 
 @pytest.mark.parametrize("loses_record", [False, True])
 def test_an_applied_protection_stays_until_a_weaker_one_is_acknowledged(loses_record):
+    """The operator applies -auto-reseed=false, while the flags have the weaker value true.
+
+    It stays in effect if the record is lost, because a backup has it, or if a later file omits it.
+    """
     world = running_cluster(**BACKUPS)
     before = backup_count(world)
     apply_settings(world, auto_reseed=False)
@@ -185,6 +223,7 @@ def test_an_applied_protection_stays_until_a_weaker_one_is_acknowledged(loses_re
 
 
 def test_without_backups_the_response_warns_that_only_the_record_has_a_protection():
+    """Backups keep a copy of safety settings such as -auto-reseed.  This cluster takes none."""
     assert "a lost record loses -auto-reseed=false" in apply_settings(
         running_cluster(), auto_reseed=False
     )

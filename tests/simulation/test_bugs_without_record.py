@@ -72,6 +72,10 @@ BUGS = (
 def test_oracles_catch_each_deliberate_bug_in_handling_lost_scheduler_state(
     scenario: Scenario, name: str
 ) -> None:
+    """Each scenario loses or rolls back the scheduler's record, and causes a reseed or restore.
+
+    The scheduler has the planted bug `name`, so one of the oracles that the bug lists must fail.
+    """
     bug = registered()[name]
     world = serving_cluster(bug.cores())
     with pytest.raises(Violation) as raised:
@@ -83,6 +87,10 @@ def test_oracles_catch_each_deliberate_bug_in_handling_lost_scheduler_state(
 def test_the_cluster_recovers_after_the_scheduler_loses_its_state(
     scenario: Scenario,
 ) -> None:
+    """The real code runs the scenarios that expose the planted bugs.
+
+    Each loses or rolls back the scheduler's record, and causes a reseed or restore.
+    """
     world = serving_cluster()
     scenario(world)
     settle(world, 300.0)
@@ -92,4 +100,5 @@ def test_the_cluster_recovers_after_the_scheduler_loses_its_state(
 def test_no_etcd_keys_are_lost_when_the_scheduler_loses_its_state() -> None:
     world = serving_cluster()
     lose_and_rebuild_record(world)
+    # The cluster serves every key whose write was acknowledged.
     assert world.observer.final_state().keys >= world.ledger.acknowledged.keys()

@@ -108,6 +108,11 @@ SAY_A_AND_B = (Say(text="a"), Say(text="b"))
 
 
 def test_simulated_process_sends_commands_only_after_its_state_is_saved() -> None:
+    """A Trigger makes the step return its commands and its save.
+
+    A save takes 1 s, and the second event waits for it.  `model.seen` lists each handled event with
+    its time.
+    """
     clock, host, port, store = new_host()
     host.start(Trigger(commands=SAY_A_AND_B, save="r"))
     host.post(Trigger())
@@ -119,6 +124,10 @@ def test_simulated_process_sends_commands_only_after_its_state_is_saved() -> Non
 
 
 def test_commands_are_not_sent_if_saving_state_fails() -> None:
+    """The store rejects the save.
+
+    The model learns of that, and of both unsent commands, before it handles the second Trigger.
+    """
     clock, host, port, _ = new_host(SaveConflict("another writer"))
     host.start(Trigger(commands=SAY_A_AND_B, save="r"))
     host.post(Trigger())
@@ -130,16 +139,22 @@ def test_commands_are_not_sent_if_saving_state_fails() -> None:
 
 def test_a_process_can_be_killed_between_any_two_commands() -> None:
     clock, host, port, store = new_host()
+    # False kills the process, here before it sends "b".
     host.before_command = lambda command: command != SAY_A_AND_B[1]
     host.start(Trigger(commands=(*SAY_A_AND_B, Say(text="c"))))
     clock.run_until(1.0)
     host.post(Trigger())
     clock.run_until(2.0)
     assert (port.texts, port.closed, store.ended) == (["a"], True, "abandoned")
-    assert len(host.model.seen) == 1
+    assert len(host.model.seen) == 1  # the dead process has ignored the second Trigger
 
 
 def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
+    """Each Trigger sets the timer to `wake_at`.
+
+    The process is paused from 7 s to 20 s.  It then handles the queued Trigger, whose overdue timer
+    replaces the one for 8 s.
+    """
     clock, host, _, _ = new_host()
     host.start(Trigger(wake_at=5.0))
     clock.run_until(6.0)
@@ -160,6 +175,10 @@ def test_the_timer_fires_once_when_due_and_never_in_a_paused_process() -> None:
 
 
 def test_a_simulated_process_sends_its_pending_commands_before_it_exits() -> None:
+    """LoadRecord takes 1 s and delays the commands after it.
+
+    "a" is sent although it follows the Exit.
+    """
     clock, host, port, store = new_host()
     ends: list[tuple[int, str]] = []
     host.on_exit = lambda status, reason: ends.append((status, reason))
@@ -194,6 +213,10 @@ ERASURES = {
 def test_simulated_process_handles_no_other_event_while_it_erases_its_saved_state(
     case: tuple[Command, StoreError | None, type[Event]],
 ) -> None:
+    """The store takes 1 s to delete the record or to put it aside, and ends with `error`.
+
+    The event that is posted at 0.5 s is handled only after the `outcome` event.
+    """
     command, error, outcome = case
     clock = Clock()
     host = CoreHost(clock, step, Log(), ErasableSlowStore(clock, error))
@@ -205,7 +228,7 @@ def test_simulated_process_handles_no_other_event_while_it_erases_its_saved_stat
 
 
 def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> None:
-    clock, host, _, _ = new_host()
+    clock, host, _, _ = new_host()  # its store can only load and save
     host.start(Trigger(commands=(DeleteRecord(),)))
     clock.run_until(0.5)
     assert [name for name, _ in host.model.seen] == ["Trigger", "CommandFailed"]
@@ -213,13 +236,17 @@ def test_deleting_saved_state_fails_if_the_store_does_not_support_deletion() -> 
 
 def test_a_process_killed_before_saving_its_state_stores_and_sends_nothing() -> None:
     clock, host, port, store = new_host()
-    host.before_save = lambda: False
+    host.before_save = lambda: False  # False kills the process
     host.start(Trigger(commands=SAY_A_AND_B, save="r"))
     clock.run_until(2.0)
     assert (store.saved, port.texts, store.ended) == ([], [], "abandoned")
 
 
 def test_timer_fires_correctly_in_a_process_whose_clock_is_ahead_of_simulated_time() -> None:
+    """The process's clock is 1234.1 s ahead.
+
+    Despite rounding errors in the conversion, the timer must fire once, and not early.
+    """
     clock = Clock()
     host = CoreHost(clock, step, Log(), SlowStore(clock), offset=1234.1)
     host.start(Trigger(wake_at=1234.1 + 0.3))

@@ -17,6 +17,7 @@ from tests.simulation.scenarios.quorum_risks import saved_record
 def test_cluster_survives_full_disks_and_slow_wal_replays_without_a_reseed(
     scenario: Callable[..., World], seconds: float
 ) -> None:
+    """Each scenario takes every etcd down for about `seconds`, but destroys no data."""
     world = scenario(seconds=seconds)
     settle(world, 300.0)
-    assert saved_record(world).generation == 1
+    assert saved_record(world).generation == 1  # a reseed would raise the generation

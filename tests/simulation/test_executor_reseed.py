@@ -84,12 +84,18 @@ def hold_order(survivor: Survivor, generation: int = 2) -> Hold:
 def test_undoing_a_reseed_gives_the_surviving_member_its_original_data_back(
     seed: int, live: bool
 ) -> None:
-    """The snapshot comes from the running etcd if `live` is true, and otherwise from a copy."""
+    """The test sends a reseed's commands to the executor of the last of three members.
+
+    The snapshot comes from the running etcd if `live` is true, and otherwise from a copy of its
+    data.
+    """
+    # In all commands, epoch 9 outranks the world's own scheduler.  Generation 1 is the original
+    # cluster, and generation 2 is the reseed.
     survivor = Survivor(seed)
     if live:
         order = TakeSnapshot(task_id=survivor.task, epoch=9, generation=2)
         assert survivor.send(order, ExecutorState.UNHELD).snapshot is not None
-    report = survivor.send(hold_order(survivor), ExecutorState.HELD)
+    report = survivor.send(hold_order(survivor), ExecutorState.HELD)  # stops etcd
     assert not etcd_runs(survivor)
     before = survivor.data_directory(f"data/{survivor.name}")
     assert report.commit_index == before.hard_state.commit
@@ -106,12 +112,14 @@ def test_undoing_a_reseed_gives_the_surviving_member_its_original_data_back(
         tool=TOOL,
         snapshot_sha256=report.snapshot.sha256,
     )
+    # The executor sets the data aside, and starts a new cluster from the snapshot.
     survivor.send(seed_order, ExecutorState.SEEDED)
     assert survivor.data_directory(f"aside/{survivor.name}-2") is before
     etcd = survivor.etcd
     assert etcd is not None
     assert etcd.raft.leader == etcd.raft.id
     assert f"{etcd.cluster_id:016x}" != report.cluster_id
+    # A later attempt says that generation 1 is still in force, which undoes the reseed.
     survivor.send(hold_order(survivor, 3), ExecutorState.HELD)
     assert survivor.data_directory(f"data/{survivor.name}") is before
     survivor.send(

@@ -31,31 +31,44 @@ def cluster_with_taken_ports(count: int) -> World:
 def test_scheduler_waits_instead_of_reseeding_while_the_members_ports_are_in_use(
     count: int, command: str
 ) -> None:
+    """`count` of three members have failed to restart for several times -reseed-timeout.
+
+    Their data is intact, so the status only offers `command` to the operator.
+    """
     world = cluster_with_taken_ports(count)
     assert world.scheduler.model is not None
     status = why(world.scheduler.model, world.scheduler.now)
     assert "cannot listen on" in status
     assert f"accept losing data with etcd-mesos-ctl {command}" in status
-    settle(world, 300.0)
-    assert saved_record(world).generation == 1
+    settle(world, 300.0)  # frees the ports
+    assert saved_record(world).generation == 1  # no reseed or restore
 
 
 @pytest.mark.parametrize("count", [2, 3])
 def test_the_cluster_is_recreated_if_its_failed_members_hosts_go_down(
     count: int,
 ) -> None:
+    """`count` of three members cannot restart, because their ports are taken.
+
+    Once their machines are off, their data is unreachable, so a reseed or restore starts a new
+    generation.
+    """
     world = cluster_with_taken_ports(count)
     for member in saved_record(world).members:
-        if member.tasks[-1].final_state:
+        if member.tasks[-1].final_state:  # the member's task has exited
             world.hosts[member.host].power_off()
     run_until(world, lambda: saved_record(world).generation > 1)
 
 
 def test_the_backoff_from_an_earlier_outage_does_not_cause_a_reseed():
+    """All three members fail to restart for 150 s, which raises their restart delays.
+
+    After they recover, two are killed, and must restart before the -reseed-timeout of 20 s.
+    """
     world = cluster_with_taken_ports(3)
     settle(world, 300.0)
     for executor in world.executors.running[:2]:
         executor.kill()
     world.run(60.0)
     settle(world, 300.0)
-    assert saved_record(world).generation == 1
+    assert saved_record(world).generation == 1  # no reseed

@@ -51,7 +51,12 @@ def test_a_member_whose_disk_hangs_is_reported_and_replaced(leads: bool) -> None
 
 
 def test_no_other_member_is_restarted_while_a_disk_hangs() -> None:
+    """One follower's disk hangs, and the operator requests a restart of the other follower.
+
+    That restart would stop all writes, so it must wait.
+    """
     world = a_followers_disk_hangs()
+    # A task ID that ends in "-1" is a member's first task.
     assert [executor.core.model.task.id[-2:] for executor in world.executors.running] == ["-1"] * 3
     assert status_verdict(world)["writable"]
 
@@ -63,7 +68,7 @@ def test_a_slow_leader_loses_the_leadership_and_is_later_replaced(cause: str) ->
     if cause == "cpu":
         starve_of_cpu(world, slow.host, UNTIL_HEALED)
     else:
-        delay_disks(world, [slow.host], 0.3, UNTIL_HEALED)
+        delay_disks(world, [slow.host], 0.3, UNTIL_HEALED)  # each fsync takes 0.3 s longer
     world.run(45.0)
     successor = leader(world)
     assert successor is not slow
@@ -88,14 +93,16 @@ def test_the_proxy_moves_its_client_off_a_cpu_starved_follower() -> None:
 
 @pytest.mark.parametrize("delay", [1.5, 5.0, 20.0])
 def test_slow_disks_on_all_members_are_reported_and_not_repaired(delay: float) -> None:
+    """Every fsync of every member takes `delay` seconds longer, so a replacement would not help."""
     world = all_disks_are_slow(delay=delay)
     processes = list(world.etcd.processes)
     for _ in range(50):
         world.run(7.0)
         assert "slow" in status_verdict(world)["text"]
+        # The state is checked only for the shortest delay.
         assert delay > 1.5 or status_verdict(world)["state"] == "at_risk"
     settle(world)
-    assert world.etcd.processes == processes
+    assert world.etcd.processes == processes  # no etcd was restarted
     assert member_names(world) == ["etcd-1", "etcd-2", "etcd-3"]
 
 
@@ -103,6 +110,8 @@ def test_slow_disks_on_all_members_are_reported_and_not_repaired(delay: float) -
 def test_status_stays_healthy_with_a_high_latency_etcd_leader_or_a_slow_scheduler(
     kind: type[Fault],
 ) -> None:
+    """The leader's messages take 150 ms longer, or the scheduler reads its probes up to 450 ms
+    late.  Neither is a slow member, so the leader must stay."""
     world = stable_cluster()
     first = leader(world)
     assert world.inject(kind(pick=world.etcd.processes.index(first), seconds=UNTIL_HEALED))

@@ -58,13 +58,15 @@ def world(
 def test_event_history_stays_complete_across_three_scheduler_failovers(
     world: WorldWithHistory,
 ) -> None:
-    """The fourth scheduler shows every phase, and the end of a request that the first accepted.
+    """In the fixture, alice asks the first scheduler to replace etcd-1.
 
-    The failovers do not count as outages.
+    Schedulers are killed after each of the first three quarters of the run.  The fourth must show
+    the whole history, with no outage.
     """
     entries = world.events.since(None)[0]
     times = [entry.time - world.started_at for entry in entries]
     assert times == sorted(times)
+    # The entries reach from the first minute into the fourth scheduler's time.
     assert times[0] < timedelta(minutes=1) < timedelta(seconds=0.75 * world.clock.now) < times[-1]
     phases = [about for entry in entries if "phase" in (about := entry.event.about)]
     assert [about["phase"] for about in phases[:2]] == ["bootstrapping", "healthy"]
@@ -85,6 +87,7 @@ def test_event_history_stays_complete_across_three_scheduler_failovers(
 def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
     world: WorldWithHistory, tmp_path: Path
 ) -> None:
+    """The fixture simulates a day in which three schedulers are killed."""
     model, now = world.latest_model
     wall_clock = world.started_at.timestamp() + world.clock.now - now
     model = evolve(model, settings=evolve(model.settings, wall_clock=wall_clock))
@@ -103,6 +106,7 @@ def test_web_ui_timeline_shows_no_gap_or_outage_for_scheduler_failovers(
             ).sort((a, b) => a[1] - b[1])"""
         )
         window.open("about:blank")
+    # Each bar is [kind, left edge, width], in percent of the timeline.  No gap may be left.
     assert bars[0][1] == 0
     for (_, x, width), (_, following, _) in pairwise([*bars, ["", 100.0, 0.0]]):
         assert x + width == pytest.approx(following, abs=0.25)  # the shortest are widened

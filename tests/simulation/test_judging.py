@@ -31,17 +31,20 @@ def _forget_new_oracles(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("kinds", [(), (Fact,)])
 def test_an_oracle_that_rejects_every_event_fails_the_run(kinds: tuple[type[Fact], ...]) -> None:
+    """`kinds` are the classes of facts that the oracle receives.  Both values mean all facts."""
+
     @oracle(Invariant.STRAYS, *kinds)
     def always_objects(_ledger: Any, _fact: Fact) -> Generator[str]:
         yield "wrong"
 
-    assert schedule.run(Options()).oracle == "always_objects"
+    assert schedule.run(Options()).oracle == "always_objects"  # the oracle that failed
 
 
 @pytest.mark.parametrize("kinds", [(Alarm,), (Alarm, FireAlarm)])
 def test_an_oracle_receives_each_event_of_its_class_or_a_subclass_exactly_once(
     kinds: tuple[type[Fact], ...],
 ) -> None:
+    """FireAlarm is a subclass of Alarm, which is a subclass of Fact."""
     received: list[Fact] = []
     oracle(Invariant.STRAYS, *kinds)(lambda _, fact: received.append(fact))
     world = World(Options())
@@ -51,6 +54,7 @@ def test_an_oracle_receives_each_event_of_its_class_or_a_subclass_exactly_once(
 
 
 def test_an_oracle_still_receives_events_after_scheduler_state_is_lost() -> None:
+    """FireAlarm is a subclass of Alarm.  `RecordReplaced(record=None)` reports the lost state."""
     received: list[Fact] = []
     oracle(Invariant.STRAYS, Alarm)(lambda _, fact: received.append(fact))
     world = World(Options())
@@ -118,11 +122,16 @@ async def async_generator(*_: Any) -> AsyncIterator[str]:
 def test_registering_an_invalid_oracle_raises_type_error(
     arguments: Any, function: Any, message: str
 ) -> None:
+    """`oracle` takes an invariant and then subclasses of Fact, and decorates a plain function.
+
+    The cases omit the invariant, pass another class or an instance, or decorate an async function.
+    """
     with pytest.raises(TypeError, match=message):
         oracle(*arguments)(function)
 
 
 def test_injecting_a_fault_that_is_not_possible_yet_reports_it_as_skipped() -> None:
+    """No etcd can be killed before the world has started."""
     trace: list[str] = []
     world = World(Options(), write=trace.append)
     fault = registered()["EtcdKilled"]()
@@ -135,6 +144,8 @@ def test_injecting_a_fault_that_is_not_possible_yet_reports_it_as_skipped() -> N
 
 
 def test_simulation_report_lists_skipped_faults_and_oracles_that_never_ran() -> None:
+    """No backup can rot in a world without backups, and nothing ever reports an Alarm."""
+
     @oracle(Invariant.STRAYS, Alarm)
     def nothing_burns(_ledger: Any, _fact: Alarm) -> bool:
         return False
@@ -145,5 +156,6 @@ def test_simulation_report_lists_skipped_faults_and_oracles_that_never_ran() -> 
     report = schedule.Report()
     report.add(outcome)
     report.add(outcome)
+    # The report sums two runs with two skipped faults each.  1.0 is the elapsed time.
     assert "\nskipped     BackupRots 4\n" in report.text(1.0)
     assert "nothing_burns" in report.text(1.0).partition("\nnot checked ")[2]

@@ -13,16 +13,26 @@ from tests.simulation.scenarios.slow_members import leader
 
 
 def test_comparing_a_large_database_disrupts_no_client() -> None:
+    """The members hash 8 million keys, which blocks each for 8 s.
+
+    An oracle raises if the proxy disconnects a client, or the scheduler moves the leader or removes
+    a member.
+    """
     world = a_large_database_is_compared()
     assert world.scheduler.model.comparison.last_result.agreeing
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 def test_a_heavy_reader_stays_on_one_follower(leads: bool) -> None:
+    """A heavy reader makes the member that the proxy uses answer 1 to 3 s late.
+
+    The proxy moves it off the leader once, and then leaves it on that follower.
+    """
     world = fault_free_cluster()
     world.run(10.0)
     busy = world.proxy.connected_member()
     other = next(process for process in world.etcd.processes if process is not busy)
+    # Make the proxy's member the leader if `leads` is true, and otherwise a follower.
     if leads != (busy is leader(world)):
         leader(world).raft.leadership.transfer_to((busy if leads else other).member_id)
     world.run(5.0)
@@ -35,12 +45,13 @@ def test_a_heavy_reader_stays_on_one_follower(leads: bool) -> None:
         world.run(10.0)
         assert world.proxy.connected_member() is follower
         assert world.scheduler.model.phase == "healthy"
-    assert leads == (busy is leader(world))
+    assert leads == (busy is leader(world))  # the leadership has not moved
 
 
 def test_the_load_follows_a_heavy_reader_to_another_member() -> None:
+    """The proxy's client slows down the member that it uses, which shows as `load_delay`."""
     world = fault_free_cluster(heavy_reader=True)
-    world.observer.harm.sees_all_faults = False
+    world.observer.harm.sees_all_faults = False  # the oracles must excuse the kill below
     world.run(10.0)
     first = world.proxy.connected_member()
     first.kill()
@@ -50,8 +61,9 @@ def test_the_load_follows_a_heavy_reader_to_another_member() -> None:
 
 
 def test_a_new_scheduler_waits_for_the_answers_of_busy_members() -> None:
+    """Every member answers 2.5 s late.  A new scheduler must still find the cluster writable."""
     world = fault_free_cluster()
-    world.observer.harm.sees_all_faults = False
+    world.observer.harm.sees_all_faults = False  # this test breaks things without `inject`
     for process in world.etcd.processes:
         process.server.load_delay = 2.5
     world.restart_schedulers()

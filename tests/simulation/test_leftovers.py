@@ -27,7 +27,10 @@ WORLDS = {
 def test_writes_lost_in_a_reseed_are_preserved_in_the_former_members_data(
     scenario: Callable[..., World], options: dict[str, Any]
 ) -> None:
-    """Each acknowledged write that the cluster lacks is in a measured copy."""
+    """A lagging member is reseeded while the two members in AHEAD are away, and then they return.
+
+    The record keeps their data as `leftovers`.
+    """
     world = scenario(**options)
     settle(world, 300.0)
     ledger, leftovers = world.ledger, saved_record(world).leftovers
@@ -38,7 +41,9 @@ def test_writes_lost_in_a_reseed_are_preserved_in_the_former_members_data(
     ]
     assert phase(world) == "healthy"
     assert tuple(leftover.name for leftover in leftovers) == AHEAD
+    # Every lost write is after the revision of the reseed, and within the leftovers' data.
     assert min(leftover.shared_revision for leftover in leftovers) < min(lost)
     assert max(leftover.revision for leftover in leftovers) >= max(lost)
+    # The data is uploaded if there are backups, and its volume is freed only if room is short.
     assert all(bool(leftover.backup) is ("backup_interval" in options) for leftover in leftovers)
     assert all(leftover.released is ("one_volume_per_agent" in options) for leftover in leftovers)

@@ -53,9 +53,14 @@ def assert_restarted_with_every_write(world: World) -> None:
 def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes(
     options: dict[str, Any],
 ) -> None:
+    """A power cut kills the master and all tasks, and the record is lost.
+
+    The agents return with new IDs, so only the volumes show that the cluster existed.
+    """
     world = only_the_volumes_are_left(**options)
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     assert_restarted_with_every_write(world)
+    # The members are the original ones: etcd-1, etcd-2 and so on.
     assert [m.number for m in saved_record(world).members] == [
         *range(1, world.options.cluster_size + 1)
     ]
@@ -63,6 +68,10 @@ def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes
 
 
 def test_a_record_is_rebuilt_while_the_largest_cluster_has_an_eighth_member():
+    """A replacement briefly gives a cluster of seven an eighth voter.
+
+    Just then, all machines reboot and the record is lost.
+    """
     world = cluster_on_volumes(cluster_size=7, agents=8)
     world.operator.send(ReplaceAsked, member="etcd-1")
     world.clock.run_while(lambda: len(voters(saved_record(world))) < 8, world.clock.now + 60.0)
@@ -75,6 +84,11 @@ def test_a_record_is_rebuilt_while_the_largest_cluster_has_an_eighth_member():
 
 
 def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None:
+    """After a power cut and the loss of the record, only three volumes are left.
+
+    The stats list them both before and during the rebuild.
+    """
+
     def listed_volumes() -> list[tuple[str, str]]:
         rows = stats(world.scheduler.model, world.scheduler.now)["volumes"]
         return sorted((row["member"], row["state"]) for row in rows)
@@ -94,6 +108,10 @@ def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None
 def test_rebuilding_scheduler_state_restarts_members_whose_tasks_mesos_still_lists(
     volume_size: float, running: int
 ) -> None:
+    """The record is lost while all members' machines reboot, except for `running` of them.
+
+    The master keeps running.  With a `volume_size` of 0, the data is in sandboxes.
+    """
     world = cluster_on_volumes(volume_size=volume_size)
     hosts = member_hosts(world)[running:]
     lose_power_and_record(world, hosts, hosts)
@@ -102,25 +120,38 @@ def test_rebuilding_scheduler_state_restarts_members_whose_tasks_mesos_still_lis
 
 
 def test_members_restart_from_their_volumes_after_the_scheduler_loses_its_state() -> None:
+    """The record is lost in a power cut.
+
+    Only after 620 s does the operator follow the status's advice to use -rebuild-record.
+    """
     assert_restarted_with_every_write(the_operator_waits_for_advice())
 
 
 def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_flag() -> None:
+    """All three machines lose power, the record is lost, and only two machines return.
+
+    The simulated operator starts the rebuild, which waits for etcd-3.
+    """
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
     assert "to read the data of etcd-3" in status_text(world)
     world.restart_schedulers(run_mode=RunMode.RUN)
-    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
+    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))  # a cluster serves
     assert_restarted_with_every_write(world)
 
 
 @pytest.mark.parametrize("restart", [True, False])
 def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) -> None:
+    """Every launch that should read the only member's data fails.
+
+    With the backoff, the second ten minutes see at most 12 attempts.  A new scheduler retries
+    sooner.
+    """
     world = cluster_on_volumes(cluster_size=1, agents=1)
     [host] = member_hosts(world)
-    world.mesos.fail_next_launch(host, 1000)
+    world.mesos.fail_next_launch(host, 1000)  # the next 1000 launches fail
     lose_power_and_record(world, [host], [host])
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(600.0)
@@ -128,7 +159,7 @@ def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) ->
     world.run(600.0)
     assert "to read the data of etcd-1" in status_text(world)
     assert 0 < 1000 - world.mesos.disks[host].launches_to_fail <= 12
-    world.mesos.fail_next_launch(host, 0)
+    world.mesos.fail_next_launch(host, 0)  # launches work again
     if restart:
         world.restart_schedulers()
     world.run(60.0 if restart else 360.0)
@@ -137,7 +168,11 @@ def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) ->
 
 
 def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
-    """A new master answers nothing about the ended task until its agent is back."""
+    """During a rebuild, the machine `late` returns without its disk, and then goes down again.
+
+    A new master reports nothing about its ended task, but the rebuild must finish with the other
+    two members.
+    """
     world = cluster_on_volumes()
     *_, late = hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -158,6 +193,10 @@ def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
 
 
 def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None:
+    """All three machines lose power, the record is lost, and only two machines return.
+
+    With -reseed-policy=proven, no timeout ends the wait for etcd-3.  Only the operator does.
+    """
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
@@ -167,7 +206,7 @@ def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None
     assert not executors_by_member(world)
     world.operator.intervene_when_asked()
     world.run(LAST_RESORT_SECONDS * 2)
-    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
+    run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))  # a cluster serves
 
 
 def rebuild_with_weaker_flags(**protections: Any) -> World:
@@ -185,6 +224,11 @@ def rebuild_with_weaker_flags(**protections: Any) -> World:
 
 
 def test_scheduler_state_recovery_uses_the_reseed_policy_stored_in_backups() -> None:
+    """The record is lost, and etcd-3 stays off.
+
+    The flags say -reseed-policy=timeout, but the backups say `proven`.  The rebuild waits until the
+    operator accepts the weaker policy.
+    """
     world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
     assert "acknowledge protection" in status_text(world)
     assert not saved_record(world).members
@@ -194,6 +238,11 @@ def test_scheduler_state_recovery_uses_the_reseed_policy_stored_in_backups() -> 
 
 
 def test_scheduler_state_recovery_uses_the_reseed_timeout_stored_in_backups() -> None:
+    """The record is lost, and etcd-3 stays off.
+
+    The flags have a -reseed-timeout of 40 s, but the backups have 300 s.  The helper returns after
+    120 s, when the rebuild must still be waiting.
+    """
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
     assert not saved_record(world).members
     world.run(240.0)
@@ -201,6 +250,10 @@ def test_scheduler_state_recovery_uses_the_reseed_timeout_stored_in_backups() ->
 
 
 def test_the_reseed_policy_survives_a_scheduler_restart_during_state_recovery() -> None:
+    """The record is lost, and the rebuild waits for the third machine.
+
+    The next scheduler has a weaker policy, but the rebuilt record must keep `proven`.
+    """
     world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
@@ -212,9 +265,14 @@ def test_the_reseed_policy_survives_a_scheduler_restart_during_state_recovery() 
 
 
 def test_safety_settings_are_recovered_once_backups_become_readable() -> None:
+    """The record is lost, and only the unreadable backups have -auto-reseed=false.
+
+    The operator accepts a weaker -reseed-policy meanwhile, which must not discard that other
+    setting.
+    """
     world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
     hosts = member_hosts(world)
-    world.storage.bare = True
+    world.storage.bare = True  # the backup target is unmounted, and looks empty
     world.restart_schedulers(auto_reseed=True, reseed_policy=ReseedPolicy.PROVEN)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
@@ -232,10 +290,10 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
     volume_size: float,
 ) -> None:
     world = cluster_on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
-    lose_power_and_record(world, member_hosts(world), [])
+    lose_power_and_record(world, member_hosts(world), [])  # no machine returns
     world.run(3 * RESEED_TIMEOUT)
     assert "replace -rebuild-record with -restore-from=latest" in status_text(world)
-    restore = evolve(world.settings.restore, source=Source())
+    restore = evolve(world.settings.restore, source=Source())  # -restore-from=latest
     world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
     world.run(90.0)
     assert phase(world) == "healthy", status_text(world)
@@ -246,9 +304,14 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
 def test_scheduler_state_recovery_keeps_the_volumes_of_former_members(
     agents: int,
 ) -> None:
-    """The seed is still alone if there are three agents, and has new peers if there are five."""
+    """A reseed has replaced etcd-2 and etcd-3.
+
+    The record is then lost, and their volumes return before the current members'.  The reseeded
+    member is alone with three agents, and has new peers with five.
+    """
     world = an_old_majority_returns_first(agents=agents)
     assert_restarted_with_every_write(world)
+    # A leftover is a former member's kept data.  It has a revision once that data was read.
     assert [copy.name for copy in saved_record(world).leftovers if copy.revision] == [
         "etcd-2",
         "etcd-3",
@@ -256,6 +319,11 @@ def test_scheduler_state_recovery_keeps_the_volumes_of_former_members(
 
 
 def test_scheduler_state_recovery_does_not_start_members_from_outdated_volumes() -> None:
+    """A reseed replaces two members.
+
+    Then the record is lost, and only their machines return.  The backups show that a later cluster
+    exists, so the rebuild waits for its member.
+    """
     world = cluster_on_volumes(backup_interval=1800.0)
     former = reseed_without_two_members(world)
     lose_power_and_record(world, member_hosts(world), former)
@@ -265,12 +333,18 @@ def test_scheduler_state_recovery_does_not_start_members_from_outdated_volumes()
 
 
 def test_scheduler_state_recovery_prefers_a_newer_backup_to_older_member_data() -> None:
+    """The record is lost, and only a member that is older than the last backup returns."""
     world = a_minority_returns_beside_a_newer_backup()
-    assert saved_record(world).reseeds[0].backup
+    assert saved_record(world).reseeds[0].backup  # the reseed has used the backup's data
     settle(world, 300.0)
 
 
 def test_a_removed_members_volume_is_destroyed_despite_stale_scheduler_state() -> None:
+    """etcd-4 replaces etcd-1 while its machine is off.
+
+    Then all machines lose power, and the record is rolled back to the version `old`, which still
+    lists etcd-1.
+    """
     world = cluster_on_volumes(agents=4)
     old, removed = len(world.records.history) - 1, member_hosts(world)[0]
     world.mesos.power_off(removed)
@@ -286,11 +360,17 @@ def test_a_removed_members_volume_is_destroyed_despite_stale_scheduler_state() -
 
 
 def test_volumes_that_reappear_after_scheduler_state_loss_are_inspected() -> None:
+    """A reseed replaces two members whose machines are off.
+
+    The record is then rebuilt under a new master, which does not know them.  When they return,
+    their data must be found.
+    """
     world = cluster_on_volumes()
     former = reseed_without_two_members(world)
     world.mesos.kill_master()
-    lose_power_and_record(world, [], [])
+    lose_power_and_record(world, [], [])  # only the record is lost
     world.mesos.start_master()
+    # One member serves, and no agent is free for more.
     run_until(world, lambda: phase(world) == "degraded")
     assert not saved_record(world).leftovers
     for host in former:
@@ -301,6 +381,10 @@ def test_volumes_that_reappear_after_scheduler_state_loss_are_inspected() -> Non
 
 
 def test_data_on_returning_agents_survives_a_scheduler_state_rollback() -> None:
+    """The record is rolled back to its first version with members, from before the cluster served.
+
+    The agents were marked as gone, but return with new IDs and their volumes.
+    """
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     machines = member_hosts(world)
@@ -314,6 +398,10 @@ def test_data_on_returning_agents_survives_a_scheduler_state_rollback() -> None:
 
 
 def test_data_in_sandboxes_survives_a_scheduler_state_rollback() -> None:
+    """All tasks die, and the record is rolled back to its first version with members.
+
+    That version says that the cluster never served, but no empty cluster may replace the data.
+    """
     world = cluster_on_volumes(volume_size=0.0)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.mesos.kill_master()  # so that the failures are reported after the rollback
@@ -326,6 +414,10 @@ def test_data_in_sandboxes_survives_a_scheduler_state_rollback() -> None:
 
 
 def test_data_on_volumes_survives_a_scheduler_state_rollback() -> None:
+    """The record is rolled back to its first version with members, and then all tasks die.
+
+    That version says that the cluster never served, but no empty cluster may replace the data.
+    """
     world = cluster_on_volumes()
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     world.inject(RecordRolledBack(pick=launched, seconds=0.0))
@@ -338,7 +430,10 @@ def test_data_on_volumes_survives_a_scheduler_state_rollback() -> None:
 def test_data_of_restarted_members_survives_a_scheduler_state_rollback(
     volume_size: float,
 ) -> None:
-    """Mesos reports the members' first tasks as unknown, as if they had never been launched."""
+    """All members restart, and then the record is rolled back to its first version with members.
+
+    Mesos reports the first tasks in that version as unknown, as if they had never been launched.
+    """
     world = cluster_on_volumes(volume_size=volume_size)
     launched = next(n for n, old in enumerate(world.records.history) if b"etcd-1" in old.znode.data)
     for executor in tuple(world.executors.running):
@@ -392,7 +487,11 @@ def roll_back_to(world: World, step: bytes) -> None:
 def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
     volume_size: float, step: bytes, new_master: bool, reboot: bool
 ) -> None:
-    """Each case is named after the only evidence that the members were launched."""
+    """All tasks exit, and the record is rolled back to the first version with a member in `step`.
+
+    A new master lists no old task, and a rebooted agent no old sandbox.  Each case's ID names the
+    only evidence left that the members were launched.
+    """
     world = cluster_whose_tasks_exited(
         volume_size=volume_size, new_master=new_master, reboot=reboot
     )
@@ -401,8 +500,13 @@ def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
 
 
 def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
+    """All tasks have exited, and there are no volumes.
+
+    After a master failover and a reboot of the agents, Mesos shows neither the old tasks nor their
+    sandboxes.
+    """
     world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
-    world.records.restore(None)
+    world.records.restore(None)  # deletes the record
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(90.0)
     assert "the record cannot be rebuilt" in status_text(world)
@@ -410,6 +514,10 @@ def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
 
 
 def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> None:
+    """All three machines lose power while the master is down, the record is lost, and two return.
+
+    Their agents report the old tasks with unacknowledged exits, so those members need a restart.
+    """
     world = cluster_on_volumes()
     hosts = member_hosts(world)
     world.mesos.kill_master()
@@ -417,10 +525,11 @@ def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> Non
     world.mesos.start_master()
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(3 * RESEED_TIMEOUT)
-    assert world.observer.copies.serving_cluster()[0], status_text(world)
+    assert world.observer.copies.serving_cluster()[0], status_text(world)  # a cluster serves
 
 
 def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
+    """The record is lost, no member's machine returns, and the cluster took no backups."""
     world = cluster_on_volumes()
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
@@ -448,13 +557,17 @@ def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size:
 
 
 def test_a_lost_site_does_not_start_empty_while_its_backup_target_fails() -> None:
+    """The framework and the record are gone, and the backup target rejects requests.
+
+    Once the target answers, the old cluster's backups must block an empty bootstrap.
+    """
     world = cluster_on_volumes(volume_size=0.0, backup_interval=1800.0)
     world.mesos.remove_framework(saved_record(world).framework_id)
     world.run(5.0)
     world.storage.refusing = True
-    world.records.restore(None)
+    world.records.restore(None)  # deletes the record
     world.restart_schedulers()
     world.run(120.0)
     assert "for the backup target before starting a new cluster (" in status_text(world)
     world.storage.refusing = False
-    run_until(world, lambda: bool(saved_record(world).unended_backups))
+    run_until(world, lambda: bool(saved_record(world).unended_backups))  # the backups that block it

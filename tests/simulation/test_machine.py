@@ -40,6 +40,8 @@ def test_the_cluster_recovers_and_the_examples_reach_each_recovery(recovery, oth
     """hypothesis always tries the simplest example, which causes the first of `recoveries`."""
     reached = set()
 
+    # The machine injects random faults, and raises if an invariant breaks.  It prefers faults that
+    # cause these kinds of recovery, and collects the kinds that happened in `reached`.
     class Aimed(ClusterMachine):
         recoveries = (recovery, *others)
 
@@ -73,15 +75,25 @@ def test_the_cluster_recovers_and_the_examples_reach_each_recovery(recovery, oth
 )
 @pytest.mark.ci
 def test_only_a_recovery_that_happened_counts(options, fault, expected):
+    """`reached` has the kinds of recovery that the fault has caused in a cluster of three.
+
+    It stays empty if the member only restarts, the fault needs no recovery, or no backup or data is
+    left.
+    """
     state = ClusterMachine()
     state.start(options)
-    state.cause_recovery((fault, 0, 1.0), saves=None)
+    state.cause_recovery((fault, 0, 1.0), saves=None)  # (name, target, seconds)
     state.teardown()
     assert state.reached == expected
 
 
 @pytest.mark.ci
 def test_the_next_fault_can_hit_a_recovery_in_progress():
+    """`cause_recovery` returns early after `saves` saves of the record.
+
+    For some number of saves, the reseed must still be in progress then.
+    """
+
     def phase_after(saves):
         state = ClusterMachine()
         state.start({})
@@ -92,6 +104,7 @@ def test_the_next_fault_can_hit_a_recovery_in_progress():
 
 
 def test_pasted_steps_fail_if_their_fault_is_no_longer_possible():
+    """MajorityKilled needs three members, but this cluster has one."""
     state = ClusterMachine()
     state.start({"cluster_size": 1})
     with pytest.raises(ImpossibleWorld, match="MajorityKilled is not possible now"):
@@ -99,6 +112,11 @@ def test_pasted_steps_fail_if_their_fault_is_no_longer_possible():
 
 
 def test_a_failed_invariant_of_a_subclass_is_not_hidden_by_the_final_check():
+    """The invariant fails in a cluster of one.
+
+    The teardown must then skip `check_recovery`, whose error would replace the invariant's.
+    """
+
     class Mine(ClusterMachine):
         choices: ClassVar = {"config": [SchedulerConfig(master="mesos:5050", cluster_size=1)]}
 
@@ -114,6 +132,11 @@ def test_a_failed_invariant_of_a_subclass_is_not_hidden_by_the_final_check():
 
 
 def test_the_machine_allows_every_fault_that_a_seed_enables():
+    """`swarm.draw` turns a seed into a world's options and faults.
+
+    ClusterMachine filters faults with `swarm.allows`, which must accept each fault that was drawn
+    for those options.
+    """
     for options in map(swarm.draw, range(50)):
         for name in options.faults:
             assert swarm.allows(options, faults.registered()[name].group), (options.seed, name)
@@ -129,6 +152,11 @@ def test_the_machine_allows_every_fault_that_a_seed_enables():
     ],
 )
 def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
+    """hypothesis finds the planted bug, and shrinks the failure to one or two faults.
+
+    The printed steps must fail in the same way when they are run as a program, and pass without the
+    bug.
+    """
     bug = planted.registered()[name]
     drawn = ("auto_reseed", "elected", "volume_size")  # each further option prolongs shrinking
 
@@ -156,5 +184,5 @@ def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
     assert str(replayed.value) == str(raised.value)
     assert replayed.value.oracle in bug.oracles
     assert ("teardown" in [entry.name for entry in replayed.traceback]) == (name == "never_revives")
-    Buggy.cores = None
+    Buggy.cores = None  # the real code
     exec(program, {"Buggy": Buggy})  # noqa: S102

@@ -5,6 +5,10 @@ from etcdmesos.simulation.machine import ClusterMachine
 
 
 def test_restarts_that_could_not_be_saved_do_not_lead_to_a_reseed():
+    """One member is killed and one loses its data while ZooKeeper often loses writes.
+
+    hypothesis found these steps.  Each fault is (name, number that selects the target, seconds).
+    """
     state = ClusterMachine()
     state.start(
         options={
@@ -28,8 +32,14 @@ def test_restarts_that_could_not_be_saved_do_not_lead_to_a_reseed():
 
 
 def test_a_rollback_replaces_the_old_cluster_even_if_its_seed_dies_at_the_last_save():
+    """The operator restores a backup over the running cluster.
+
+    After seven saves, the new cluster's only member loses its data.  `teardown` raises unless the
+    world reaches a valid final state.
+    """
     state = ClusterMachine()
     state.start(options={"volume_size": 1024.0, "spare_agents": 0})
+    # Each fault is (name, number that selects the target, seconds).
     state.cause_recovery(fault=("OperatorSetsBack", 3393, 1.0), saves=7)
     assert len(state.world.ledger.saved_record.members) == 1
     state.cause_recovery(fault=("DataDestroyed", 0, 1.0), saves=None)
@@ -37,6 +47,11 @@ def test_a_rollback_replaces_the_old_cluster_even_if_its_seed_dies_at_the_last_s
 
 
 def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
+    """The only member dies without a backup, and the record is lost.
+
+    Then a record of the first framework returns.  hypothesis found these steps.  Each fault is
+    (name, number that selects the target, seconds).
+    """
     state = ClusterMachine()
     state.start(options={"cluster_size": 1, "backup_interval": 0.0})
     state.cause_recovery(fault=("ExecutorKilled", 0, 1.0), saves=None)
@@ -48,6 +63,11 @@ def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
 
 
 def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
+    """The record is rolled back while a majority is cut off.
+
+    After the reseed, a former member's data must be kept and uploaded.  hypothesis found these
+    steps.
+    """
     state = ClusterMachine()
     state.start(
         options={
@@ -64,6 +84,7 @@ def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
             "seed": 99,
         }
     )
+    # Each fault is (name, number that selects the target, seconds).
     state.inject(fault=("MajorityCutOff", 243, 60.0), wait=2.0)
     state.inject(fault=("RecordRolledBack", 252, 60.0), wait=0.01)
     state.inject(fault=("UsersSwitched", 1176, 4.0), wait=0.3)
@@ -74,6 +95,10 @@ def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
 
 
 def test_a_seed_that_restarts_before_its_first_entry_still_counts_as_restored():
+    """The operator restores a backup over the running cluster, and the new member is restarted.
+
+    hypothesis found these options.  The fault's number 65535 selects the failure and its time.
+    """
     state = ClusterMachine()
     state.start(
         options={
@@ -98,6 +123,11 @@ def test_a_seed_that_restarts_before_its_first_entry_still_counts_as_restored():
 
 
 def test_a_restore_to_a_time_at_which_the_log_was_catching_up_states_its_real_time():
+    """hypothesis found these steps.
+
+    `teardown` fetches past times from the change log, and an oracle raises if a result misstates
+    its time.
+    """
     state = ClusterMachine()
     state.start(
         options={
@@ -116,6 +146,8 @@ def test_a_restore_to_a_time_at_which_the_log_was_catching_up_states_its_real_ti
             "seed": 192,
         }
     )
+    # Each fault is (name, number that selects the target, seconds).  The next fault follows after
+    # `saves` saves of the record.
     state.cause_recovery(fault=("DataDestroyed", 230, 4.0), saves=11)
     state.cause_recovery(fault=("MajorityKilled", 189, 4.0), saves=23)
     state.cause_recovery(fault=("MajorityKilled", 10823, 4.0), saves=7)

@@ -26,7 +26,9 @@ def model_size_after_replacements(world: World, count: int) -> int:
 
 
 def test_scheduler_memory_does_not_grow_with_the_number_of_replaced_members() -> None:
+    """The model remembers up to MAX_FORMER_TASKS exited tasks, so the first replacements fill that
+    list.  Twelve more must add less than 20% to the model's pickled size."""
     world = healthy_cluster(None, agents=5, cluster_size=3)
     initial_size = model_size_after_replacements(world, MAX_FORMER_TASKS + 2)
     assert model_size_after_replacements(world, 12) < 1.2 * initial_size
-    assert world.scheduler.process == 1
+    assert world.scheduler.process == 1  # the scheduler was never restarted

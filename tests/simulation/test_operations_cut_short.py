@@ -141,7 +141,9 @@ SLOW = ("more members", "rollout", "undone rollout", "drained agent", "maintenan
     "name", [pytest.param(n, marks=pytest.mark.long if n in SLOW else ()) for n in OPERATIONS]
 )
 def test_an_operation_finishes_if_the_scheduler_is_killed_at_any_save(name: str) -> None:
-    """The scheduler is killed right before each save, and in another run right after it."""
+    """The scheduler is killed right before each save (None), and in another run right after it
+    (0.0).  `_run_with_crash` asserts that the operation finishes without a reseed, and returns
+    False once the operation has fewer saves than `save`."""
     save = 1
     while all([_run_with_crash(name, save, None), _run_with_crash(name, save, 0.0)]):
         save += 1

@@ -33,6 +33,7 @@ CONFIG = SchedulerConfig(
 
 
 def test_simulated_and_real_schedulers_derive_the_same_settings_from_a_config():
+    """The only differences are the task's user, and the backup tool with its environment."""
     simulated = Options(config=CONFIG).settings()
     real = SchedulerSetup.read(CONFIG).settings(simulated.artifacts, elected=True)
     backups = evolve(real.backups, tool=simulated.backups.tool, environment=())
@@ -40,10 +41,10 @@ def test_simulated_and_real_schedulers_derive_the_same_settings_from_a_config():
 
 
 def test_a_simulation_built_from_a_scheduler_config_breaks_no_invariant():
-    faults = dict.fromkeys(("EtcdKilled", "PowerLost", "SchedulerKilled"), 1.0)
+    faults = dict.fromkeys(("EtcdKilled", "PowerLost", "SchedulerKilled"), 1.0)  # equal weights
     outcome = schedule.run(Options(config=CONFIG, zones=2, faults=faults))
     assert outcome.violation == ""
-    assert outcome.counts
+    assert outcome.counts  # the run was healthy once, and had at least 5 faults and 100 steps
 
 
 @pytest.mark.parametrize("policy", ["timeout", "proven"])

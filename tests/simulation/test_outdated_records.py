@@ -46,9 +46,14 @@ def assert_only_this_cluster_returns(world: World, cluster_id: str) -> None:
 def test_a_scheduler_with_stale_state_does_not_restart_replaced_members(
     volume_size: float, *, new_master: bool
 ) -> None:
-    """A new master knows the later members only after their agents have returned."""
+    """A reseed replaces two members.
+
+    Then all machines lose power, and the record is rolled back to before the reseed.  The machines
+    in `back` return first, but only the reseeded cluster may serve.
+    """
     world = cluster_on_volumes(agents=5, volume_size=volume_size)
     save = len(world.records.history) - 1
+    # A new master knows the later members only after their agents have returned.
     back = reseed_without_two_members(world) + (member_hosts(world) if new_master else [])
     cluster_id = saved_record(world).cluster_id
     roll_back_in_power_cut(world, save, back, new_master=new_master)
@@ -59,16 +64,25 @@ def test_a_scheduler_with_stale_state_does_not_restart_replaced_members(
 def test_a_scheduler_detects_from_backups_that_its_state_is_stale(
     volume_size: float,
 ) -> None:
-    """The master keeps running if data is in sandboxes: a new one may not show the seed's."""
+    """A reseed replaces two members.
+
+    Then the record is rolled back in a power cut, and only their machines return.  The backups show
+    the later cluster, and only that one may serve.
+    """
     world = cluster_on_volumes(volume_size=volume_size, backup_interval=1800.0)
     save = len(world.records.history) - 1
     former = reseed_without_two_members(world)
     cluster_id = saved_record(world).cluster_id
+    # The master keeps running if data is in sandboxes, because a new one may not list them.
     roll_back_in_power_cut(world, save, former, new_master=bool(volume_size))
     assert_only_this_cluster_returns(world, cluster_id)
 
 
 def test_scheduler_state_from_before_a_restore_does_not_revive_the_old_cluster() -> None:
+    """After a restore, all machines lose power, and the record is rolled back to before it.
+
+    Only machines of the old cluster return at first, but only the restored cluster may serve.
+    """
     world = cluster_on_volumes(agents=6, backup_interval=1800.0)
     save, former = len(world.records.history) - 1, member_hosts(world)
     world.operator.restore(over_living=True)
@@ -83,7 +97,9 @@ def test_scheduler_state_from_before_a_restore_does_not_revive_the_old_cluster()
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
 def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volume_size):
-    """The member's vote is needed, because one machine does not return."""
+    """In a power cut, the record is rolled back to a version in which one member is still
+    launching.  Another member's machine stays off, so the quorum needs the launching member and its
+    data."""
     world = cluster_on_volumes(volume_size=volume_size)
     cluster_id = saved_record(world).cluster_id
     history = [decode(saved.znode.data) for saved in world.records.history]
@@ -100,8 +116,9 @@ def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volum
     world.run(RESEED_TIMEOUT + 120.0)
 
     assert world.observer.copies.serving_cluster()[0] == cluster_id
-    assert not saved_record(world).recoveries
+    assert not saved_record(world).recoveries  # no reseed or restore
 
 
 def test_a_late_report_that_the_cluster_served_does_not_hide_the_other_members_data():
+    """This seed's random faults once led to a reseed that replaced an intact majority."""
     assert not run(draw(8764360)).violation

@@ -208,6 +208,12 @@ def test_at_least_25_bugs_are_planted_and_each_has_a_description() -> None:
 
 
 def test_patching_a_function_also_patches_the_modules_that_import_it() -> None:
+    """`health` imports `has_quorum` from `quorum`, and one of three is no quorum.
+
+    A patch of `quorum` affects both modules, and a patch of `health` only that one.  Both apply
+    only during a step.
+    """
+
     def answers(*_: object) -> tuple[bool, bool]:
         return quorum.has_quorum(1, 3), health.has_quorum(1, 3)
 
@@ -248,6 +254,10 @@ def _bug_parameters(names: Iterable[str]) -> list[Any]:
 
 @pytest.mark.parametrize("bug", _bug_parameters(SCENARIOS))
 def test_an_expected_oracle_catches_each_bug_in_its_scenario(bug: PlantedBug) -> None:
+    """The scenario runs a controller that has the bug.
+
+    `bug.oracles` names the invariant checks that may catch it.
+    """
     with pytest.raises(Violation) as caught:
         settle(SCENARIOS[bug.name](bug.cores()), SETTLE_SECONDS)
     assert caught.value.oracle in bug.oracles, str(caught.value)
@@ -255,6 +265,10 @@ def test_an_expected_oracle_catches_each_bug_in_its_scenario(bug: PlantedBug) ->
 
 @pytest.mark.parametrize("bug", _bug_parameters(sorted(registered().keys() - SCENARIOS.keys())))
 def test_an_expected_oracle_catches_each_bug_with_its_recorded_seed(bug: PlantedBug) -> None:
+    """Each bug without a scenario has a seed whose random faults expose it.
+
+    `bug.oracles` names the invariant checks that may catch it.
+    """
     advice = f"run `{COMMAND} {bug.name}`"
     seed = read_seeds().get(bug.name)
     if seed is None:

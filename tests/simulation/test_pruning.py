@@ -6,6 +6,10 @@ from etcdmesos.simulation.world import World
 
 
 def test_replaced_members_and_their_tasks_are_forgotten():
+    """etcd-4 and etcd-5 replace etcd-1 and etcd-2.
+
+    The views are the scheduler's observations, by member name and by task ID.
+    """
     world = World(Options(seed=1))
     world.start()
     world.run(30.0)

@@ -23,6 +23,7 @@ from tests.simulation.scenarios.quorum_risks import (
 
 
 def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
+    """Three of five members die.  One survivor has missed some writes, and the other is AHEAD."""
     world = one_survivor_lags()
     settle(world)
     assert [reseed.member for reseed in saved_record(world).reseeds] == [AHEAD]
@@ -30,8 +31,11 @@ def test_a_reseed_uses_the_survivor_with_the_most_writes() -> None:
 
 
 def test_a_reseed_during_a_member_removal_is_flagged_as_a_split_brain_risk() -> None:
-    """The scheduler waits until Mesos marks the others unreachable, and reports that they may
-    serve."""
+    """One of four voters dies, and the scheduler never learns the result of its removal.
+
+    Two others are then cut off, and may be a quorum.  So the reseed from etcd-5 cannot prove that
+    they have stopped.
+    """
     world = a_removal_is_in_progress()
     assert [(reseed.member, reseed.proven_stopped) for reseed in saved_record(world).reseeds] == [
         ("etcd-5", False)
@@ -41,7 +45,11 @@ def test_a_reseed_during_a_member_removal_is_flagged_as_a_split_brain_risk() -> 
 
 
 def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
-    """Mesos knows nothing about that voter, so the scheduler waits for the operator."""
+    """The operator adds a fifth voter with etcdctl, and two members are cut off.
+
+    The three might form a quorum.  Mesos can never report that voter as lost, so the scheduler
+    keeps waiting.
+    """
     world = a_voter_is_added_by_hand()
     assert saved_record(world).reseeds == ()
     model = world.scheduler.model
@@ -55,28 +63,35 @@ def test_a_voter_that_was_added_by_hand_blocks_an_automatic_reseed() -> None:
 
 
 def test_members_that_answer_probes_with_auth_errors_are_not_reseeded_or_replaced() -> None:
-    """A denial shows that the member is running."""
+    """etcd denies all probes of five members for 400 s.
+
+    A denial shows that a member is running.
+    """
     world = etcd_denies_all_probes()
     settle(world)
     assert phase(world) == "healthy"
-    assert saved_record(world).generation == 1
-    assert saved_record(world).next_member == 6
+    assert saved_record(world).generation == 1  # no reseed
+    assert saved_record(world).next_member == 6  # no member was added after etcd-5
 
 
 def test_a_restart_waits_until_the_other_members_form_a_quorum() -> None:
-    """The member then restarts with its data."""
+    """Two of five members have no power when the operator requests a restart of the member
+    AHEAD."""
     world = a_restart_would_cost_the_quorum()
-    assert len(executors_by_member(world)) == 3
-    settle(world)
+    assert len(executors_by_member(world)) == 3  # AHEAD still runs
+    settle(world)  # the power returns
     world.run(10.0)  # its clients are drained first
     settle(world)
     assert phase(world) == "healthy"
     last = saved_record(world).members[-1]
-    assert [task.id for task in last.tasks] == [f"{AHEAD}-2"]
+    assert [task.id for task in last.tasks] == [f"{AHEAD}-2"]  # the same member, in its second task
 
 
 def test_undoing_a_rollout_completes_even_if_a_member_dies() -> None:
-    """Otherwise the undo might never finish."""
+    """A rollout lowers the CPUs of five members from 1.
+
+    The operator undoes it after the first member, and then another member dies.
+    """
     world = a_rollout_is_undone()
     run_until(world, lambda: cpus(world) == [1.0] * 5)
     settle(world)
@@ -84,7 +99,10 @@ def test_undoing_a_rollout_completes_even_if_a_member_dies() -> None:
 
 
 def test_a_member_failure_does_not_reapply_an_undone_rollout() -> None:
-    """The flags still have the values of the undone rollout."""
+    """A rollout from 1 to 0.9 CPUs was undone, and then one of five members dies.
+
+    The flags still say 0.9, but the member must return with 1.
+    """
     world = a_rollout_was_undone()
     settle(world)
     assert phase(world) == "healthy"

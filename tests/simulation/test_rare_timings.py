@@ -45,6 +45,11 @@ EXPECTED_GENERATION_AND_SIZE = {
 def test_cluster_becomes_healthy_again_after_each_badly_timed_fault(
     scenario: Callable[[], World],
 ) -> None:
+    """The table has each scenario's final generation and number of members.
+
+    The generation is 1 for the original cluster, and 2 if a reseed or a second bootstrap has
+    replaced it.
+    """
     world = scenario()
     settle(world)
     assert phase(world) == "healthy"
@@ -55,6 +60,10 @@ def test_cluster_becomes_healthy_again_after_each_badly_timed_fault(
 
 
 def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed() -> None:
+    """etcd-1 and etcd-2 die.
+
+    The disk of etcd-3 is full for 20 s while it restores its snapshot.
+    """
     world = rare_timings.the_seeds_disk_is_full()
     settle(world)
     assert [reseed.member for reseed in saved_record(world).reseeds] == ["etcd-3"]
@@ -62,14 +71,19 @@ def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed
 
 
 def test_no_older_backup_is_restored_automatically_if_the_newest_is_damaged() -> None:
+    """All members are lost with -restore-policy=auto, and the newest backup is unusable."""
     world = rare_timings.the_newest_backup_is_damaged()
     assert phase(world) == "lost"
     assert saved_record(world).restores == ()
-    settle(world)
+    settle(world)  # the simulated operator now requests a restore
     assert [restore.by_operator for restore in saved_record(world).restores] == [True]
 
 
 def test_a_cluster_migrated_out_of_mesos_keeps_serving_without_mesos_tasks() -> None:
+    """The operator replaces all three members with external ones.
+
+    The scheduler then uninstalls.
+    """
     world = migrations.a_cluster_is_moved_out()
     settle(world)
     assert phase(world) == "uninstalling"

@@ -67,11 +67,13 @@ def assert_export_can_be_applied(world, exported):
 
 @pytest.mark.parametrize("has_quorum", [True, False])
 def test_reports_the_lost_settings_and_accepts_the_exported_file(has_quorum):
+    """The operator applies a size of 5 and a -member-timeout of 90 s, and exports those
+    settings."""
     world = running_cluster()
     exported, members = grow_to_five(world), member_names(world)
     if not has_quorum:
         world.inject(EverybodyEnds(pick=0, seconds=0.0))
-    world.records.restore(None)
+    world.records.restore(None)  # deletes the record
 
     warning = rebuild_record(world)
     assert "cluster size of 5; any applied settings were lost" in warning
@@ -82,10 +84,14 @@ def test_reports_the_lost_settings_and_accepts_the_exported_file(has_quorum):
 
 
 def test_the_smaller_size_in_the_file_does_not_shrink_the_cluster_after_a_rebuild():
+    """The cluster grows to five through applied settings, which are then lost with the record.
+
+    The rebuilt record keeps five members, although the next scheduler's flags say three.
+    """
     world = running_cluster()
     grow_to_five(world)
     members = member_names(world)
-    world.records.restore(None)
+    world.records.restore(None)  # deletes the record
     rebuild_record(world)
 
     later_warnings = collect_rebuild_warnings(world)
@@ -97,6 +103,10 @@ def test_the_smaller_size_in_the_file_does_not_shrink_the_cluster_after_a_rebuil
 
 
 def test_reports_that_an_outdated_record_has_left_its_settings():
+    """The record is rolled back to before the cluster grew to five.
+
+    The rebuild keeps that record's applied settings, but corrects their size.
+    """
     world = running_cluster()
     apply_settings(world, cluster_size=3, member_timeout=70.0)
     outdated = world.records.history[-1]
@@ -110,6 +120,11 @@ def test_reports_that_an_outdated_record_has_left_its_settings():
 
 
 def test_the_simulated_operator_returns_to_the_size_that_it_wants():
+    """The world's initial size is three.
+
+    After a rebuild has found five members, the simulated operator resizes the cluster back to
+    three.
+    """
     world = running_cluster()
     grow_to_five(world)
     world.inject(RecordLost(pick=0, seconds=0.0))

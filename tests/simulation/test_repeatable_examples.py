@@ -28,6 +28,10 @@ def draw_examples() -> list[int]:
 def test_hypothesis_draws_the_same_examples_whichever_modules_are_imported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """By default, hypothesis also draws constants that it finds in imported modules.
+
+    This project's tests turn that off, so a new module full of numbers must change nothing.
+    """
     before = draw_examples()
     # Not `tmp_path`: hypothesis ignores modules whose path looks like that of a test.
     with tempfile.TemporaryDirectory() as folder:

@@ -25,6 +25,11 @@ def allow_empty_start(world: World) -> None:
 
 
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
+    """A corrupt member is removed, and then all data and the record are lost.
+
+    The new, empty cluster starts at etcd-1 again, and the oracles must not take it for the removed
+    member.
+    """
     world = a_value_is_corrupted()
     [removed] = saved_record(world).leftovers
     for executor in list(world.executors.running):
@@ -37,7 +42,10 @@ def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:
 
 
 def test_availability_is_reported_as_unknown_while_scheduler_state_is_stale() -> None:
-    """Clients cannot write, but members that the record does not list might be serving."""
+    """The record is rolled back to before etcd-4 replaced etcd-1, and all etcds freeze.
+
+    Clients cannot write, but members that the record does not list might be serving.
+    """
     world = healthy_cluster(None, agents=4, cluster_size=3)
     earlier = world.records.history[-1]
     executors_by_member(world)["etcd-1"].kill()
@@ -51,9 +59,13 @@ def test_availability_is_reported_as_unknown_while_scheduler_state_is_stale() ->
 
 
 def test_bootstrap_waits_if_the_existing_backups_need_a_newer_etcd() -> None:
-    """The target has only the backups from before this world began, which etcd 3.5 took."""
+    """All data and the record of an etcd 3.4 cluster are lost.
+
+    The only backups are from etcd 3.5, so none can be restored.  The oracles must accept a
+    scheduler that keeps waiting.
+    """
     world = World(Options(seed=5004, elected=False, etcd_version="3.4.23", backup_interval=1800.0))
-    world.storage.full = True
+    world.storage.full = True  # so the target keeps only this seed's old backups, from etcd 3.5
     world.start()
     run_until(world, lambda: phase(world) == "healthy" and bool(world.storage.manifests()))
     lose_data(world, 3)

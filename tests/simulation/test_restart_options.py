@@ -99,15 +99,20 @@ def cluster_with_option(size, **options):
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_settings_that_await_a_rollout_are_not_used_after_power_cuts(break_option, size):
+    """The operator applies new settings, but starts no rollout.
+
+    Members that restart must keep their old options.
+    """
     world = running_cluster(size=size)
     before = launch_configs(world)
-    break_option()
+    break_option()  # an etcd with OPTION would now fail to start
     options = (OPTION, "quota-backend-bytes=100000000")
     apply_settings(world, etcd_option=options, auto_compaction_retention="30m", plain_metrics=True)
     differences = outdated_voters(world.scheduler.model)
     cut_power(world)
     cut_power(world)
     run_until(world, lambda: phase(world) == "healthy")
+    # Each member is in its third task.
     assert {member.tasks[-1].id[-2:] for member in saved_record(world).members} == {"-3"}
     assert launch_configs(world) == before
     assert not any(member.metrics_port for member in saved_record(world).members)
@@ -115,7 +120,10 @@ def test_settings_that_await_a_rollout_are_not_used_after_power_cuts(break_optio
 
 
 def test_the_task_that_keeps_a_former_members_data_has_that_members_options():
-    """The task becomes the seed if only former members are left."""
+    """Two former members have returned after a reseed, and a task keeps the data of each.
+
+    Such a task becomes the seed if no member is left, so it must not get the newly applied OPTION.
+    """
     world = the_power_returns()
     apply_settings(world, etcd_option=(OPTION,))
     tasks = []
@@ -134,13 +142,18 @@ def test_the_task_that_keeps_a_former_members_data_has_that_members_options():
 
 @pytest.mark.parametrize(("size", "down"), [(1, 1), (2, 1), (3, 2), (3, 3)])
 def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_option, size, down):
-    """No reseed starts meanwhile, even with a short timeout."""
+    """All members have an option that now makes etcd fail to start, and `down` of them reboot.
+
+    The status advises restarts, which drop the option.  No reseed starts, even with a short
+    timeout.
+    """
     world = cluster_with_option(size, reseed_timeout=10.0)
     names = list(launch_configs(world))
     break_option()
-    apply_settings(world)
+    apply_settings(world)  # the settings no longer have the option
     cut_power(world, names[:down])
     world.run(200.0)
+    # The status lists the advice before the crashes.
     assert reason_codes(world).index(Code.OPTIONS_KEPT) < reason_codes(world).index(
         Code.ETCD_CRASHES
     )
@@ -151,6 +164,11 @@ def test_the_advised_restarts_end_an_outage_that_an_old_option_causes(break_opti
 
 
 def test_a_crashing_member_keeps_its_task_if_a_new_one_would_have_the_same_options(break_option):
+    """All three members reboot, and crash on their option.
+
+    The settings then drop it, but an automatic restart would keep it, so the scheduler launches no
+    new tasks.
+    """
     world = cluster_with_option(3)
     break_option()
     cut_power(world)
@@ -162,6 +180,11 @@ def test_a_crashing_member_keeps_its_task_if_a_new_one_would_have_the_same_optio
 
 
 def test_a_rollout_that_was_started_during_the_outage_does_not_defeat_the_advice(break_option):
+    """All three members reboot, and crash on their option.
+
+    The settings then drop it, and a rollout starts.  The restarts that the status advises must
+    still remove the option.
+    """
     world = cluster_with_option(3)
     break_option()
     cut_power(world)
@@ -174,6 +197,11 @@ def test_a_rollout_that_was_started_during_the_outage_does_not_defeat_the_advice
 
 @pytest.mark.parametrize("delay", [0.0, 70.0])
 def test_the_advised_restart_prevents_a_replacement(break_option, delay):
+    """etcd-1 crashes on an option that the settings no longer have.
+
+    The operator restarts it `delay` seconds after the status advises that.  It then runs without
+    the option, and is not replaced.
+    """
     world = cluster_with_option(3)
     break_option()
     apply_settings(world)
@@ -189,6 +217,11 @@ def test_the_advised_restart_prevents_a_replacement(break_option, delay):
 def test_a_member_that_a_failed_rollout_updated_returns_to_its_former_options(
     break_option, reverts
 ):
+    """A rollout gives the first member OPTION, with which etcd fails to start.
+
+    The member must get its former options back, even if the operator applies other settings
+    meanwhile (`reverts`).
+    """
     world = running_cluster()
     before = launch_configs(world)
     break_option()

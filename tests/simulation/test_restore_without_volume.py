@@ -13,6 +13,9 @@ from tests.simulation.scenarios.quorum_risks import phase, run_until
 
 @pytest.mark.parametrize("automatic", [False, True])
 def test_the_status_advises_a_release_and_does_not_say_that_the_data_is_back(automatic):
+    """The only member's volume is destroyed, but its reservation stays and leaves no room for a
+    restore.  The status must advise releasing it, not cancelling the restore as if the data had
+    returned."""
     world = running_cluster(
         agents=1,
         size=1,
@@ -38,4 +41,6 @@ def test_the_status_advises_a_release_and_does_not_say_that_the_data_is_back(aut
 
 
 def test_no_advice_loops_while_the_backup_cannot_be_verified():
+    """With this seed's random faults, the advice to cancel a restore once led back to that
+    restore."""
     assert not schedule.run(draw(8764273)).violation

@@ -59,6 +59,8 @@ def test_a_lost_cluster_is_restored_automatically_if_that_is_enabled() -> None:
 
 
 def test_a_lost_cluster_is_restored_when_the_operator_requests_it() -> None:
+    """With `restore_answered`, a simulated operator requests the restore that the status
+    advises."""
     assert_restored_once(lost_cluster(restore_answered=True))
 
 
@@ -71,7 +73,7 @@ def test_a_lost_cluster_waits_for_the_operator_by_default() -> None:
 def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
     world = lost_cluster(restore_automatic=True, operator=False)
     newest = world.operator.restorable_backups()[-1].name
-    world.inject(BackupRots(pick=1))
+    world.inject(BackupRots(pick=1))  # damages only the newest backup
     phase, restores, waits = settle_and_summarize(world)
     assert (phase, restores) == ("lost", 0)
     assert f"{newest} is damaged" in waits[Code.RESTORE_GIVEN_UP]
@@ -87,7 +89,7 @@ def test_a_damaged_backup_is_rejected_and_named_in_the_status() -> None:
 def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed(options) -> None:
     world = lost_cluster(**options)
     before = world.operator.restorable_backups()[-2].name
-    world.inject(BackupRots(pick=1))
+    world.inject(BackupRots(pick=1))  # damages only the newest backup
     assert_restored_once(world)
     assert world.ledger.saved_record is not None
     assert world.ledger.saved_record.restores[0].source == before
@@ -95,7 +97,10 @@ def test_restore_falls_back_from_a_damaged_backup_to_the_previous_one_if_allowed
 
 @pytest.mark.parametrize("seconds", [0.0, 1.0])
 def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(seconds: float) -> None:
-    """The download URL dies with the scheduler that issued it, and the next one issues another."""
+    """The scheduler is killed `seconds` after it tells an executor to fetch the backup.
+
+    The download URL dies with that scheduler, and the next one issues another.
+    """
     world = lost_cluster(restore_automatic=True)
     killed: list[str] = []
 
@@ -111,10 +116,13 @@ def test_a_restore_continues_on_the_same_member_after_a_scheduler_failover(secon
     assert not world.storage.downloads
     assert_restored_once(world)
     assert world.ledger.saved_record is not None
+    # The task that was told to fetch is the restored member's first task.
     assert killed == [f"{world.ledger.saved_record.restores[0].member}-1"]
 
 
 def test_a_new_cluster_starts_from_another_clusters_backup() -> None:
+    """`restore_from` gives the target an earlier cluster's backups, whose keys start with
+    "before-"."""
     world = World(Options(seed=1, backup_interval=1800.0, restore_from=True))
     world.start()
     assert_restored_once(world)
@@ -124,6 +132,10 @@ def test_a_new_cluster_starts_from_another_clusters_backup() -> None:
 
 
 def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> None:
+    """The cluster has -restore-from, but neither scheduler can reach the backup target.
+
+    With `backups_lost`, the target rejects all requests even after the network heals.
+    """
     options = Options(seed=1, backup_interval=1800.0, restore_from=True, backups_lost=True)
     world = World(options)
     world.network.cut("scheduler-a", BACKUP_ENDPOINT)
@@ -136,15 +148,17 @@ def test_a_new_cluster_does_not_start_empty_if_its_backup_is_unavailable() -> No
 
 
 def test_losing_scheduler_state_does_not_repeat_the_initial_restore() -> None:
+    """A cluster that began with -restore-from loses all data and its record, and the flag is still
+    set.  Its own, newer backups must block a second start from the old backup."""
     world = healthy_cluster(None, 3, cluster_size=3, backup_interval=1800.0, restore_from=True)
     world.run(20.0)
     lose_data(world, 3)
     world.run(60.0)
     world.storage.refusing = True
-    world.records.restore(None)
+    world.records.restore(None)  # deletes the record
     world.restart_schedulers()
     run_until(world, lambda: phase(world) == "restoring")
     world.storage.refusing = False
     world.run(100.0)
-    assert saved_record(world).unended_backups
+    assert saved_record(world).unended_backups  # the backups that block the start
     assert not saved_record(world).members

@@ -44,6 +44,11 @@ def test_members_restart_with_their_data_when_their_disks_are_mounted_late(
 
 
 def test_scheduler_keeps_looking_for_missing_member_data_after_a_failover() -> None:
+    """All agents have booted without their data disks.
+
+    Each search for the data launches a task, so the ID etcd-1-4 shows that the new scheduler has
+    kept searching.
+    """
     world = cluster_without_disks()
     world.scheduler.kill()
     run_until(world, lambda: phase(world) == "lost")
@@ -61,6 +66,11 @@ def test_members_declared_dead_restart_with_their_data_when_their_hosts_come_bac
 
 
 def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it_reseeds() -> None:
+    """All three machines are off, and their members were declared dead.
+
+    One returns, and the other two return during a scheduler failover.  The new scheduler must
+    restart them instead of reseeding.
+    """
     world = scenarios.cluster_declared_dead()
     first, *others = (member.hostname for member in saved_record(world).members)
     world.mesos.power_on(first)
@@ -75,6 +85,11 @@ def test_a_new_scheduler_waits_for_the_offers_of_declared_dead_members_before_it
 
 
 def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fails() -> None:
+    """Three of five machines lose power, and return just as the chosen seed's machine fails.
+
+    The reseed must be abandoned, so that the original cluster recovers.
+    """
+    # The client does not write.
     world = scenarios.cluster_with_recent_writes(size=5, write_pause=1000.0)
     majority = hosts_with_executors(world)[2:]
     for host in majority:
@@ -91,6 +106,10 @@ def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fail
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounted: bool) -> None:
+    """Two of three agents boot without their disks, and the operator requests a reseed.
+
+    If the disks were mounted meanwhile, a last search finds the data and no reseed happens.
+    """
     world, late = scenarios.a_majority_boots_without_disks(auto_reseed=False)
     world.run(12.0)
     for host in late if mounted else ():
@@ -100,11 +119,16 @@ def test_scheduler_checks_again_for_missing_member_data_before_it_reseeds(mounte
     if mounted:
         assert_original_cluster_recovers(world)
     else:
+        # Each lost member has had three tasks: the original, a failed restart and the last search.
         assert [kept.task.id[-2:] for kept in saved_record(world).leftovers] == ["-3", "-3"]
 
 
 def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data() -> None:
-    """The agents have new IDs, so the members' earlier tasks stay unreachable."""
+    """Two of three machines return without their disks.
+
+    Their agents have new IDs, so the members' earlier tasks stay unreachable.  The first reseed
+    must succeed.
+    """
     world = scenarios.cluster_with_recent_writes(**VOLUMES)
     for host in hosts_with_executors(world)[1:]:
         world.mesos.power_off(host)
@@ -121,6 +145,10 @@ def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data(
 def test_writes_on_a_disk_that_is_remounted_after_a_restore_can_be_recovered(
     options: dict[str, Any],
 ) -> None:
+    """The only member boots without its disk, so an older backup is restored.
+
+    When the disk is mounted, the scheduler must find the newer writes on it and keep them.
+    """
     world = cluster_without_disks(size=1, backup_interval=1800.0, restore_automatic=True, **options)
     run_until(world, lambda: phase(world) == "healthy")
     # The searches in this time exceed the three launches that an unreadable leftover gets.
@@ -129,11 +157,20 @@ def test_writes_on_a_disk_that_is_remounted_after_a_restore_can_be_recovered(
 
 
 def test_writes_of_a_member_wrongly_declared_dead_stay_recoverable() -> None:
+    """The only member is declared dead while its machine is off, and an older backup is restored.
+
+    When the machine returns, the scheduler must find the newer writes on it and keep them.
+    """
     assert_writes_recoverable(scenarios.members_declared_dead_return_after_a_restore())
 
 
 @pytest.mark.parametrize("mounted", [True, False])
 def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounted: bool) -> None:
+    """All agents have booted without their disks, and have no room for a second volume.
+
+    The restore is deferred for one more search.  If that finds the data, the original cluster
+    recovers.  Otherwise the restore finishes, even across a failover.
+    """
     world = cluster_without_disks(**FULL_AGENTS)
     world.operator.restore()
     run_until(world, lambda: phase(world) == "restoring")
@@ -147,6 +184,11 @@ def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounte
 
 
 def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() -> None:
+    """The only member's agent has booted without its disk.
+
+    The restore is requested while the task etcd-1-3 searches for the data, so it is deferred until
+    that search fails.
+    """
     world = cluster_without_disks(size=1, backup_interval=1800.0)
     run_until(world, lambda: saved_record(world).members[0].tasks[-1].id == "etcd-1-3")
     world.operator.restore()
@@ -155,8 +197,16 @@ def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() 
 
 
 def test_operator_can_cancel_a_restore_when_the_members_volumes_reappear() -> None:
+    """All members were declared dead, and a restore has begun.
+
+    When their machines return, the simulated operator follows the advice to cancel it.
+    """
     assert_original_cluster_recovers(scenarios.volumes_return_during_a_restore())
 
 
 def test_members_restart_from_volumes_that_reappear_after_scheduler_state_loss() -> None:
+    """The record is lost while all machines are off, so the operator starts a restore.
+
+    Then the agents return with new IDs and their volumes, and the original cluster must recover.
+    """
     assert_original_cluster_recovers(scenarios.volumes_return_after_the_record_is_lost())

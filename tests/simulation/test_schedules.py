@@ -65,6 +65,10 @@ def test_a_new_seed_breaks_no_invariant(_run, outcome_of):
 def test_every_oracle_runs_in_at_least_one_random_simulation(
     outcome_of: Callable[[int], Outcome],
 ) -> None:
+    """`report.checks` counts how often each oracle (invariant check) has run.
+
+    Seeds are added until every count is positive.
+    """
     report = Report()
     for seed in (*SEEDS, *COVERING_SEEDS, *range(MAX_SEEDS)):
         report.add(outcome_of(seed))
@@ -87,6 +91,7 @@ def test_the_trace_does_not_depend_on_pythons_hash_seed() -> None:
 
 @pytest.mark.ci
 def test_tracing_does_not_change_the_outcome(outcome_of: Callable[[int], Outcome]) -> None:
+    """`outcome_of` runs the same seed without a trace."""
     assert schedule.run(draw(6, registered()), write=lambda _: None) == outcome_of(6)
 
 
@@ -118,7 +123,11 @@ def test_random_seeds_vary_the_cluster_size_etcd_version_and_faults() -> None:
 def test_every_kind_of_fault_can_be_injected_and_the_cluster_recovers_from_it(
     kind: type[Fault],
 ) -> None:
-    """Each fault is injected alone into a healthy cluster of three."""
+    """Each fault is injected alone into a healthy cluster of three.
+
+    The cluster gets the volumes, external members, change log or proxy that the fault's group
+    needs.
+    """
     size = 4096.0 if kind.group in ("volumes", "dead_ends") else 0.0
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
     logged = 10.0 if kind.group == "change_log" else 0.0
@@ -133,7 +142,7 @@ def test_every_kind_of_fault_can_be_injected_and_the_cluster_recovers_from_it(
     world.inject(fault)
     world.check()
     world.run(3.0)
-    settle(world)
+    settle(world)  # raises unless the world reaches a valid final state
     assert world.faults_injected == {kind.name: 1}
 
 
@@ -165,5 +174,6 @@ def test_duplicate_mesos_status_updates_leave_the_cluster_healthy_and_lose_no_wr
     options = evolve(Options(seed=2, faults={"UpdateRepeated": 1.0}), **change)
     outcome = schedule.run(options)
     assert outcome.violation == ""
+    # The cluster became healthy once, and never left that phase.
     assert outcome.phases["healthy"] == 1
     assert outcome.writes > 0

@@ -37,6 +37,7 @@ def survival_of(failure, *, agents=6, zones=3, seeds=1, advise=True, **settings)
     ],
 )
 def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_back):
+    """`seconds_back` is the range of seconds until the cluster has all its members again."""
     result = survival_of(failure, **ZOOKEEPER)
     assert result.seconds_without_writes < 10
     assert seconds_back[0] <= result.seconds_until_members_back <= seconds_back[1]
@@ -47,7 +48,7 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
 
 
 def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
-    """The figures are those of bench/outage.py in docs/reference/benchmarks.md."""
+    """The seconds are those that bench/outage.py measured: see docs/reference/benchmarks.md."""
     machine, majority = survival_of("machine", advise=False), survival_of("majority", advise=False)
     assert machine.seconds_without_writes == 0
     assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
@@ -57,6 +58,7 @@ def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos()
 
 
 def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
+    """The report's simulated operator responds 600 s after a failure."""
     result = survival_of("majority", auto_reseed=False, reseed_timeout=30, **BACKUPS, **FEW_PROBES)
     assert "reseed" in result.operator_actions
     assert 600 < result.seconds_without_writes < 700
@@ -64,6 +66,10 @@ def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
 
 
 def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeout():
+    """A majority is cut off for 420 s, and its client writes once a second.
+
+    With the default settings, the minority is reseeded, so those writes are lost.
+    """
     result = survival_of("partition", **FEW_PROBES)
     assert result.two_clusters
     assert result.lost_writes > 400
@@ -79,6 +85,10 @@ def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeo
 
 
 def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
+    """With the advised backups, only the last 10 s are lost: the default change log interval.
+
+    The client writes once a second.
+    """
     result = survival_of("all-data", **FEW_PROBES)
     assert result.all_data_lost
     assert result.seconds_without_writes == math.inf
@@ -88,6 +98,7 @@ def test_report_shows_total_data_loss_if_all_disks_are_lost_without_backups():
 
 
 def test_automatic_restore_works_with_volumes_and_tls_enabled():
+    """The client writes once a second, and the change log is stored every 10 s by default."""
     tls = {"ca_cert_file": "ca.crt", "ca_key_file": "ca.key", "tls_optional": True}
     volumes = {"mesos_role": "etcd", "volume_size": 4096}
     result = survival_of(
@@ -99,6 +110,8 @@ def test_automatic_restore_works_with_volumes_and_tls_enabled():
 
 
 def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
+    """The client writes once a second, and the worst case is a failure just before the daily
+    backup."""
     result = survival_of(
         "all-data",
         **BACKUPS,
@@ -121,6 +134,7 @@ def test_without_a_change_log_the_writes_since_the_last_backup_are_lost():
     ],
 )
 def test_a_zone_outage_loses_all_data_if_all_members_are_in_that_zone(world, advice):
+    """There is only one zone, or a constraint pins all members to one.  There are no backups."""
     result = survival_of("zone", **world, **FEW_PROBES)
     assert result.all_data_lost
     assert result.advice.flags == advice
@@ -128,6 +142,10 @@ def test_a_zone_outage_loses_all_data_if_all_members_are_in_that_zone(world, adv
 
 
 def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
+    """`rack:UNIQUE` needs three racks, and the three zones have one each.
+
+    After one zone is lost, only a fourth zone would have room for a replacement.
+    """
     result = survival_of("zone", constraints=("rack:UNIQUE",), **FEW_PROBES)
     assert result.seconds_without_writes < 10
     assert result.seconds_until_members_back == math.inf
@@ -135,9 +153,11 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
 
 
 def test_without_zookeeper_a_power_cut_requires_manual_recovery():
+    """Without -zk-framework-persist, the record dies with the scheduler."""
     result = survival_of("power-cut", auto_reseed=False, **FEW_PROBES)
     assert result.operator_actions == ("-rebuild-record",)
     assert result.advice.flags == "-zk-framework-persist=URL"
+    # The simulated power cut keeps a majority's machines off for 24 minutes.
     assert result.advice.effects.seconds_without_writes == pytest.approx(24 * 60, abs=30)
     assert result.advice.effects.lost_writes == 0
 
@@ -150,6 +170,10 @@ def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
 
 @pytest.mark.parametrize("timeout", [120, DAY])
 def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_timeout(timeout):
+    """The simulated outage outlasts any failover timeout below a week.
+
+    The cluster serves again only after the operator rebuilds the record.
+    """
     result = survival_of("schedulers", failover_timeout_seconds=timeout, **ZOOKEEPER, **FEW_PROBES)
     assert result.seconds_without_writes < math.inf
     assert result.operator_actions == ("-rebuild-record",)
@@ -158,6 +182,10 @@ def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_time
 
 @pytest.mark.parametrize(("failure", "size"), [("zone", 4), ("slow-member", 1)])
 def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size):
+    """Four members in three zones lose their quorum with the fullest zone.
+
+    A single member has no peer to take over when its disk is slow.
+    """
     result = survival_of(failure, cluster_size=size, **FEW_PROBES)
     assert not result.operator_actions
     assert result.advice.flags == "-cluster-size=3"
@@ -165,12 +193,15 @@ def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size)
 
 
 def test_a_zone_takes_a_scheduler_with_its_record_file():
+    """The record is a file on the scheduler's machine, which is in the lost zone."""
     result = survival_of("zone", zk_framework_persist="file:///var/lib/record", **FEW_PROBES)
     assert result.operator_actions == ("new scheduler", "-rebuild-record")
     assert result.advice.flags == "-zk-framework-persist=URL"
 
 
 def test_following_all_advice_gives_the_promised_results():
+    """Each piece of advice predicts its `effects`.  A report with both changes must match them."""
+
     def report(advise, **settings):
         config = SchedulerConfig(master="mesos1:5050", probe_interval_seconds=15, **settings)
         return survival_report(config, failures=["majority", "partition"], seeds=1, advise=advise)
@@ -187,6 +218,7 @@ def test_a_longer_election_timeout_means_a_longer_outage():
 
 
 def test_simulating_a_cluster_with_too_few_agents_raises_an_error():
+    """Each of the three members needs its own agent."""
     with pytest.raises(DoesNotStart, match=r"-agents=2 .* 2 of 3 members"):
         survival_of("member", agents=2)
 

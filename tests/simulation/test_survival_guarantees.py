@@ -101,6 +101,8 @@ def check_guarantees(failure, config, zones):
 @example("power-cut", configure(reseed_timeout=365 * DAY), 3)
 @example("machine", configure(member_timeout=DAY), 3)
 def test_the_report_agrees_with_the_guarantees(failure, config, zones):
+    # This simulates the failure, and compares the reported split brain, data loss, downtime and
+    # operator actions with what docs/guide/concepts.md guarantees for these settings.
     check_guarantees(failure, config, zones)
 
 
@@ -109,4 +111,6 @@ def test_the_report_agrees_with_the_guarantees(failure, config, zones):
 @settings(max_examples=8, phases=NO_SHRINKING)
 @given(configs(), st.integers(1, 3))
 def test_every_row_agrees_with_the_guarantees(failure, config, zones):
+    # This simulates the failure, and compares the reported split brain, data loss, downtime and
+    # operator actions with what docs/guide/concepts.md guarantees for these settings.
     check_guarantees(failure, config, zones)

@@ -26,6 +26,7 @@ def example(tmp_path, monkeypatch):
 
 
 def test_the_tests_of_the_documented_example_pass(example):
+    """`example` has the globals of the code in docs/library/simulation.md, with its seven tests."""
     tests = [test for name, test in example.items() if name.startswith("test_")]
     assert len(tests) == 7
     for test in tests:
@@ -33,7 +34,10 @@ def test_the_tests_of_the_documented_example_pass(example):
 
 
 def test_events_reach_the_controller_only_while_it_runs(example):
-    """`faulty_world` behaves the same way."""
+    """`Databases` is the manual's simulation of a controller that fails over from db-1 to db-2.
+
+    The first request arrives before the controller starts, so it is lost.
+    """
     world = example["Databases"]()
     request = importlib.import_module("failover").FailoverAsked()
     world.hear(request)
@@ -46,6 +50,11 @@ def test_events_reach_the_controller_only_while_it_runs(example):
 
 
 def test_the_same_seed_gives_the_same_trace(example):
+    """`Databases` is the manual's example simulation.
+
+    It takes a seed and a receiver for the trace.
+    """
+
     def trace():
         lines = []
         example["Databases"](3, lines.append).go()
@@ -56,6 +65,8 @@ def test_the_same_seed_gives_the_same_trace(example):
 
 
 def test_simulation_that_uses_an_undeclared_machine_fails_with_that_machines_name(example):
+    """`Databases` is the manual's example simulation, whose controller sends commands to db-1."""
+
     class Nowhere(example["Databases"]):
         machines = ()
 
@@ -65,7 +76,10 @@ def test_simulation_that_uses_an_undeclared_machine_fails_with_that_machines_nam
 
 @pytest.mark.parametrize("kind", ACCIDENTS, ids=lambda kind: kind.name)
 def test_every_kind_of_fault_can_be_injected_and_the_example_recovers_from_it(kind, example):
-    """Each accident is injected alone, at each target."""
+    """`Databases` is the manual's example simulation.
+
+    Each fault is injected alone, and `pick` selects its target.
+    """
     for pick in range(8):
         world = example["Databases"]()
         world.program.start()

@@ -60,14 +60,14 @@ def test_the_standby_takes_over_and_no_executor_is_restarted(fault: Fault) -> No
 def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing() -> None:
     """The schedulers run without an election.
 
-    The second scheduler replaces a member before the first one returns.
+    The second replaces a member while the first is cut off.
     """
     world = World(Options(seed=1, agents=5, elected=False))
     world.start()
     world.run(20.0)
     first, second = world.schedulers
     world.network.isolate(first.host.name)
-    first.supervised, second.supervised = False, True
+    first.supervised, second.supervised = False, True  # only the second is restarted if it exits
     second.start()
     world.run(10.0)
     world.executors.running[0].kill()
@@ -77,6 +77,7 @@ def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing()
     assert not first.running
     model = second.model
     assert model is not None
+    # Only one member, etcd-4, was ever added.
     assert (model.phase, model.record.next_member) == ("healthy", 5)
     settle(world)
 
@@ -94,6 +95,8 @@ def test_an_uninstall_leaves_no_scheduler_state_executor_or_etcd_process() -> No
 
 @pytest.mark.parametrize("fault", [SchedulerKilled(), MasterFailsOver()], ids=lambda f: f.name)
 def test_a_healthy_cluster_is_offered_nothing_after_a_failover(fault: Fault) -> None:
+    """A healthy cluster needs no resources, so the scheduler must suppress offers when it
+    resubscribes."""
     world = healthy_world()
     assert world.mesos.master is not None
     (framework,) = world.mesos.master.records.frameworks.values()

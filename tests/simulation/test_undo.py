@@ -57,21 +57,34 @@ def host_of(world: World, order: orders.Order):
     ids=str,
 )
 def test_restore_over_a_live_cluster_first_backs_up_every_acknowledged_write(options) -> None:
+    """A backup is restored over a cluster that takes 20 writes a second.
+
+    The assertion restores the "undo" backup that was taken before, and requires every write of the
+    original cluster.
+    """
     assert_undo_is_complete(a_busy_cluster_is_rolled_back(**options))
 
 
 def test_the_pre_restore_backup_is_completed_after_a_scheduler_crash() -> None:
+    """A restore over a running cluster first backs up a stopped member, so that it can be undone.
+
+    The scheduler crashes before it verifies that backup, which must still have every write.
+    """
     world = busy_cluster()
     epoch = saved_record(world).epoch
     world.scheduler.crash_before(
         lambda command: isinstance(command, VerifyBackup) and command.manifest.survivor
     )
     roll_back(world)
-    assert saved_record(world).epoch > epoch
+    assert saved_record(world).epoch > epoch  # another scheduler has taken over
     assert_undo_is_complete(world)
 
 
 def test_restore_over_a_live_cluster_aborts_if_its_last_writes_cannot_be_backed_up() -> None:
+    """The backup target fills up when the restore stops the members (Hold).
+
+    Their last writes cannot be saved, so the original cluster must resume.
+    """
     world = busy_cluster()
     on_executor_command(world, orders.Hold, lambda _: setattr(world.storage, "full", True))
     roll_back(world)
@@ -80,7 +93,10 @@ def test_restore_over_a_live_cluster_aborts_if_its_last_writes_cannot_be_backed_
 
 
 def test_restore_over_a_live_cluster_aborts_if_most_members_die_as_it_starts() -> None:
-    """The last writes may be only on the disks of the two others."""
+    """Two of three members die when the restore tells them to stop (Hold).
+
+    The last writes may be only on their disks, so the original cluster must resume.
+    """
     world = busy_cluster(volume_size=1024.0)
     for executor in list(world.executors.running)[:2]:
         on_executor_command(world, orders.Hold, lambda _, executor=executor: executor.kill())
@@ -90,6 +106,10 @@ def test_restore_over_a_live_cluster_aborts_if_most_members_die_as_it_starts() -
 
 
 def test_the_cluster_recovers_if_all_members_are_lost_during_a_restore() -> None:
+    """All members' data is damaged while the operator's restore fetches its backup.
+
+    That restore is abandoned, and an automatic one must bring back the original cluster's writes.
+    """
     world = busy_cluster(restore_automatic=True, reseed_timeout=40.0)
     directories = [process.directory for process in world.etcd.processes]
 
@@ -120,6 +140,10 @@ def fail_the_first_copy(world: World, until: type[orders.Order]) -> None:
 
 
 def test_the_pre_restore_backup_is_taken_from_another_member_if_the_first_one_fails() -> None:
+    """A restore over a running cluster first backs up a stopped member, so that it can be undone.
+
+    The first member's disk is too full for the copy, but the backup must still have every write.
+    """
     world = busy_cluster()
     fail_the_first_copy(world, until=orders.BackupKept)
     roll_back(world)
@@ -127,6 +151,10 @@ def test_the_pre_restore_backup_is_taken_from_another_member_if_the_first_one_fa
 
 
 def test_a_restore_reports_which_writes_an_incomplete_pre_restore_backup_may_lack() -> None:
+    """The only member's disk is too full to copy its data after it has stopped.
+
+    So the undo has only the backup that was taken while clients still wrote.
+    """
     world = busy_cluster(cluster_size=1)
     fail_the_first_copy(world, until=orders.FetchBackup)
     roll_back(world)

@@ -56,6 +56,11 @@ def status_text(world: World) -> str:
 def test_scheduler_reseeds_at_once_if_most_members_ip_addresses_change(
     size: int, count: int, new_ids: bool, options: dict[str, Any]
 ) -> None:
+    """`count` of `size` machines reboot with new addresses, and with new agent IDs if `new_ids`.
+
+    The old cluster provably cannot serve again, so the reseed does not wait for its timeout of
+    240 s.
+    """
     world = cluster_without_spare_agent(size, **options)
     change_addresses(world, count, new_ids=new_ids)
     world.run(SHORT_WAIT)
@@ -67,11 +72,12 @@ def test_scheduler_reseeds_at_once_if_most_members_ip_addresses_change(
 
 
 def test_a_reseed_uses_the_member_with_the_newest_data_even_if_its_address_changed() -> None:
+    """Two of three machines get new addresses, and the third member has missed some writes."""
     world = the_newest_copies_are_readdressed()
     settle(world, 300.0)
     seed = saved_record(world).member(saved_record(world).reseeds[0].member)
     assert seed is not None
-    assert seed.host != seed.hostname
+    assert seed.host != seed.hostname  # only a machine with a new address differs from its name
 
 
 def test_cluster_heals_at_once_without_a_reseed_if_one_members_ip_address_changes() -> None:
@@ -82,27 +88,34 @@ def test_cluster_heals_at_once_without_a_reseed_if_one_members_ip_address_change
 
 
 def test_status_still_reports_changed_member_addresses_after_a_failover() -> None:
+    """Two of three machines reboot with new addresses, and no automatic reseed is allowed."""
     world = cluster_without_spare_agent(3, auto_reseed=False)
     change_addresses(world, 2)
     world.run(SHORT_WAIT)
     world.restart_schedulers()
     world.run(300.0)
-    assert saved_record(world).generation == 1
+    assert saved_record(world).generation == 1  # no reseed
     assert status_text(world).count("its address changed") == 2
     assert "resources" not in status_text(world)
 
 
 def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() -> None:
+    """The record is lost, and then all addresses change.
+
+    The backups might have newer data, so with -reseed-policy=proven the reseed waits for the
+    operator.
+    """
     world = cluster_without_spare_agent(
         3, reseed_policy=ReseedPolicy.PROVEN, operator=False, backup_interval=1800.0
     )
-    world.storage.bare = True
+    world.storage.bare = True  # the backup target is unmounted, and looks empty
     world.inject(RecordLost(pick=0, seconds=0.0))
     world.run(30.0)
     change_addresses(world, 3)
     world.run(SHORT_WAIT)
     assert "if this cluster had a backup, it is missing" in status_text(world)
     settled, model = world.observer.final_state(), world.scheduler.model
+    # The oracles accept this wait only in a world without an operator who follows advice.
     assert not liveness_problem(settled, model)
     assert "data is usable" in liveness_problem(evolve(settled, operator=True), model)
     world.operator.reseed()
@@ -110,20 +123,29 @@ def test_missing_backups_block_an_automatic_reseed_after_scheduler_state_loss() 
 
 
 def test_a_reseed_waits_for_a_member_whose_host_is_rebooting() -> None:
+    """Two of three addresses change, which requires a reseed.
+
+    The third machine is off and may have the newest data, so the reseed waits for it.
+    """
     world = cluster_without_spare_agent(3)
     late = hosts_with_executors(world)[0]
     change_addresses(world, 2)
     world.mesos.power_off(late)
     world.run(2 * SHORT_WAIT)
-    assert saved_record(world).attempted_generation == 1
+    assert saved_record(world).attempted_generation == 1  # no reseed has begun
     world.mesos.power_on(late)
     world.run(SHORT_WAIT)
     assert saved_record(world).reseed_count == 1, status_text(world)
 
 
 def test_the_data_of_former_members_is_inspected_after_their_addresses_change() -> None:
+    """Two of three machines are off for 100 s, so a reseed replaces their members.
+
+    They return with new addresses and agent IDs, and the scheduler must read the revision of their
+    data.
+    """
     world = cluster_without_spare_agent(3, reseed_timeout=20.0)
-    world.inject(AddressesChanged(pick=3, seconds=100.0))
+    world.inject(AddressesChanged(pick=3, seconds=100.0))  # 3 spares one machine, and gives new IDs
     run_until(world, lambda: len(saved_record(world).leftovers) == 2)
     run_until(world, lambda: all(leftover.revision for leftover in saved_record(world).leftovers))
     settle(world, 300.0)
@@ -148,6 +170,11 @@ def test_cluster_recovers_if_all_addresses_change_and_scheduler_state_is_lost(
 def test_a_reseed_caused_by_an_ip_address_change_finishes_despite_an_interruption(
     command: type[orders.Order], victim: str
 ) -> None:
+    """The only member gets a new address, so it is reseeded.
+
+    Just after `command` is sent to its executor, the scheduler or the executor is killed, or the
+    disk is full for 10 s.
+    """
     world = cluster_without_spare_agent(1)
     on_executor_command(
         world,
@@ -161,6 +188,10 @@ def test_a_reseed_caused_by_an_ip_address_change_finishes_despite_an_interruptio
 
 
 def test_an_earlier_restart_of_the_surviving_member_does_not_delay_a_reseed() -> None:
+    """etcd-3 restarts, and soon afterwards the other two members lose their data.
+
+    They are known to be dead, so the reseed must happen well before its timeout of 240 s.
+    """
     world = cluster_without_spare_agent(3)
     executors_by_member(world)["etcd-3"].kill()
     world.run(20.0)

@@ -96,7 +96,10 @@ def world(tmp_path):
 
 @pytest.mark.parametrize("name", ["etcd-1", "etcd-2", "etcd-3"])
 def test_a_lost_member_is_replaced_at_the_time_that_the_status_predicts(world, name):
-    """One of the members is the leader, and one receives the scheduler's test writes."""
+    """One of three members loses power.
+
+    The cases cover the leader, and the member that receives the scheduler's test writes.
+    """
     lost_at, host = world.unix_time, world.scheduler.model.record.member(name).hostname
     world.power_off_members(name)
     assert all(status["verdict"]["writable"] for status in world.watch_status(20))
@@ -122,6 +125,11 @@ def test_a_lost_member_is_replaced_at_the_time_that_the_status_predicts(world, n
 def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart_attempt(
     world, sandbox_remains, launches
 ):
+    """A follower loses its data and is killed.
+
+    If its sandbox remains, the scheduler sees that it is empty, and launches only a replacement.
+    Otherwise it first tries a restart.
+    """
     world.executors.keeps_sandboxes = sandbox_remains
     follower = next(member for member in world.status()["members"] if not member["leader"])
     executor = world.executors.find_by_task(follower["task"])
@@ -129,10 +137,16 @@ def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart
     executor.kill()
     world.run(20.0)
     assert world.status()["phase"] == "healthy"
+    # 3 for the bootstrap.
     assert sum(event["kind"] == "launch" for event in world.history()) == 3 + launches
 
 
 def test_predicted_and_recorded_outage_times_match_what_clients_experienced(world):
+    """Two of three members lose power.
+
+    The reseed follows after Mesos has noticed that and -reseed-timeout (240 s) has passed.  A
+    client that writes twice a second measures the real outage.
+    """
     world.power_off_members("etcd-1", "etcd-2")
     world.run(15.0)
     early, (first, second, *_) = world.status(), world.status_lines()
@@ -159,11 +173,17 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(worl
     assert (incident["severity"], incident["exact"], incident["data_lost"]) == ("down", True, True)
     assert re.findall(r"etcd-\d", incident["cause"]) == ["etcd-1", "etcd-2"]
     assert incident["actions"][0]["text"].startswith("reseeded from etcd-3")
+    # The report is a summary: it has fewer lines than the incident has events.
     assert len(incident["report"].splitlines()) < 15 < len(incident["events"])
 
 
 @pytest.mark.parametrize("seconds", [15.0, 100.0], ids=["silent", "unreachable"])
 def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
+    """Two of three members lose power, and Mesos has noticed after 100 s, but not after 15 s.
+
+    The status first advises starting their machines.  Only `status -v` shows the risky
+    MARK_AGENT_GONE calls.
+    """
     lost = world.scheduler.model.record.members[:2]
     world.power_off_members(*(member.name for member in lost))
     world.run(seconds)
@@ -189,15 +209,20 @@ def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     since = world.status()["verdict"]["since"]
     world.fail_over_scheduler()
     assert parse_time(world.status()["verdict"]["since"]) == pytest.approx(parse_time(since), abs=1)
+    # One incident, which has not ended.
     assert [entry["ended_at"] for entry in world.incidents()] == [""]
     world.run(300.0)
-    began, ended = world.longest_outage()
+    began, ended = world.longest_outage()  # as a client measured it
     (incident,) = world.incidents()
     assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE_SECONDS)
 
 
 def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(world):
-    """A scheduler that is killed loses the events of its last second."""
+    """Two of three members lose power, and a reseed follows.
+
+    A killed scheduler loses its last events, so the test drops the event about lost data.  The
+    record must supply that fact.
+    """
     world.power_off_members("etcd-1", "etcd-2")
     world.run(400.0)
     stored = [event for event in world.history() if "data" not in event["about"]]
@@ -207,6 +232,7 @@ def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(wor
 
 
 def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
+    """The cluster itself starts from a backup, which is the first of the two incidents."""
     world = ObservedWorld(tmp_path, restore_from=True)
     world.operator.restore(over_living=True)
     world.run(90.0)
@@ -223,6 +249,8 @@ def test_incident_report_names_a_requested_restore_as_the_cause(tmp_path):
 
 
 def test_incident_report_names_an_unfinished_resize_as_the_cause(tmp_path):
+    """Three agents have no room for five members, so the resize is unfinished after the
+    failover."""
     world = ObservedWorld(tmp_path, agents=3)
     world.operator.resize(5)
     world.fail_over_scheduler()
@@ -258,6 +286,11 @@ def test_losing_the_master_or_the_scheduler_is_no_incident(world):
 
 
 def test_reseed_dry_run_and_status_list_the_same_unresponsive_members(world):
+    """Two of three members have been off for 65 s.
+
+    They might still serve as a majority, so stopping the reachable etcd-3 would not prove that the
+    old cluster is down.
+    """
     world.power_off_members("etcd-1", "etcd-2")
     world.run(65.0)
     silent = [
@@ -291,6 +324,8 @@ PLANNED_OPERATIONS = {
 
 @pytest.mark.parametrize("name", PLANNED_OPERATIONS)
 def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_path, name):
+    """`name` selects the operation, and is also the first word of each of its steps in the
+    status."""
     world = ObservedWorld(tmp_path, elected=False)
     PLANNED_OPERATIONS[name](world)
     earlier = len(world.history())
@@ -300,11 +335,13 @@ def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_p
     assert [event["text"] for event in world.history()[earlier:] if event["warning"]] == []
     steps_in_progress = [status["next"]["text"] for status in statuses if status["under_way"]]
     assert {re.split("[ ,]", text)[0] for text in steps_in_progress} == {name}
+    # Every step states the same total number of steps.
     assert len({re.search(r"step \d of (\d)", text)[1] for text in steps_in_progress}) == 1
     assert statuses[-1]["next"] is None
 
 
 def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_path):
+    """The status's second line must say "Next" and then "Now" for each of the three members."""
     world = ObservedWorld(tmp_path, elected=False)
     roll_out(world)
     lines = [world.status_lines()[1] for _ in world.watch_status(60)]
@@ -316,6 +353,7 @@ def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_pat
 
 
 def test_losing_a_member_during_a_planned_restart_is_reported_as_an_incident(world):
+    """etcd-1 loses power as soon as its requested restart has begun."""
     world.scheduler.post(RestartAsked(number=1, member="etcd-1"))
     deadline = world.clock.now + 60.0
     assert world.clock.run_while(
@@ -364,7 +402,10 @@ def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(w
 
 @pytest.mark.parametrize("automatic", [True, False])
 def test_event_history_names_the_right_etcd_leader_across_a_restore(tmp_path, automatic):
-    """The new cluster's terms are lower.  Only an automatic restore needs an acknowledgement."""
+    """Three leader moves raise the raft term, and then all members are lost.
+
+    The restored cluster's terms are lower, but the history must still report its leader.
+    """
     world = ObservedWorld(tmp_path, keeps_sandboxes=False, restore_automatic=automatic)
     for _ in range(3):
         world.operator.move_leader()
@@ -384,8 +425,10 @@ def test_event_history_names_the_right_etcd_leader_across_a_restore(tmp_path, au
         world.status()["leader"],
     )
     assert parse_time(no_leader["time"]) == pytest.approx(killed_at, abs=10)
+    # Only an automatic restore leaves a warning that needs an acknowledgement.
     assert bool(world.status()["data_loss"]) is automatic
     world.fail_over_scheduler()
+    # The new scheduler does not repeat the event about lost data.
     assert sum("data" in event["about"] for event in world.history()) == 1
 
 
@@ -394,7 +437,7 @@ def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_pa
     world.power_off_members("etcd-1", "etcd-2", "etcd-3", "etcd-4")
     world.run(100.0)
     lines = world.status_lines()
-    assert sum(len(line) // 81 + 1 for line in lines) < 24
+    assert sum(len(line) // 81 + 1 for line in lines) < 24  # a longer line wraps
     assert max(map(len, lines[:2])) <= 80
     assert any(line.endswith("more: run status -v") for line in lines)
     assert any("status -v shows how to skip the wait" in line for line in lines)
@@ -412,6 +455,10 @@ def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_pa
 def test_the_simulation_detects_a_deliberate_bug_in_the_reported_availability(
     world, monkeypatch, function, bug, lost
 ):
+    """`bug` replaces a function that decides whether the status says that clients can write.
+
+    An oracle compares that headline with the real cluster after the `lost` members lose power.
+    """
     monkeypatch.setattr(availability, function, bug)
     world.power_off_members(*lost)
     with pytest.raises(Violation, match="the_headline_is_true"):

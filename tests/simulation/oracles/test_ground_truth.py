@@ -79,16 +79,30 @@ REFUSED = {
 def test_oracle_allows_data_loss_that_was_unavoidable_or_that_the_operator_accepted(
     why: str,
 ) -> None:
+    """In SERVES, cluster c1 acknowledges a write of the key "k".
+
+    `why` names the events that follow, and the reason why the oracle for lost writes must accept
+    them ("").
+    """
     assert make.violation_of(KEPT, *SERVES, *EXCUSED[why]) == ""
 
 
 @pytest.mark.parametrize("message_part", REFUSED)
 def test_oracle_rejects_an_avoidable_loss_of_acknowledged_writes(message_part: str) -> None:
+    """In SERVES, cluster c1 acknowledges a write of the key "k".
+
+    Each trace in REFUSED then loses a write without an excuse, and is keyed by a part of the
+    expected message.
+    """
     assert message_part in make.violation_of(KEPT, *SERVES, *REFUSED[message_part])
 
 
 @pytest.mark.parametrize("accepted", [ACCEPTED, evolve(ACCEPTED, member="etcd-1"), RESTORES])
 def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accepted) -> None:
+    """The operator has requested a reseed or a restore, and etcd-1 has the only copy of a write.
+
+    The request excuses neither a reseed that omits that reachable COPY, nor its destruction.
+    """
     assert "1 of 1 acknowledged writes" in make.violation_of(
         KEPT, *SERVES, accepted, *replaced(COPY)
     )
@@ -98,6 +112,11 @@ def test_oracle_rejects_data_loss_other_than_the_one_the_operator_accepted(accep
 
 
 def test_a_former_members_last_copy_must_stay_although_the_seed_once_had_the_write() -> None:
+    """Cluster c2 starts with the acknowledged key "k".
+
+    In FORMER, the scheduler then destroys a former member's data while no other copy of that key is
+    left.
+    """
     reseeded = (*SERVES, began("c2", "k"), announced("c2"))
     assert "the last copy" in make.violation_of("last_copies_are_kept", *reseeded, FORMER)
 
@@ -106,6 +125,11 @@ def test_a_former_members_last_copy_must_stay_although_the_seed_once_had_the_wri
 def test_oracle_rejects_an_automatic_restore_that_loses_writes_that_are_still_reachable(
     copy: f.Copy, refused: bool
 ) -> None:
+    """An automatic restore starts c2 without the acknowledged key "k".
+
+    That is allowed if the member's copy with the key has been unreachable for 30 s, but not if it
+    is reachable (COPY).
+    """
     settings = evolve(make.OPTIONS, restore_automatic=True).settings()
     restored = evolve(began("c2", copies=(copy,)), from_backup=True)
     assert (
@@ -118,6 +142,10 @@ def test_oracle_rejects_an_automatic_restore_that_loses_writes_that_are_still_re
 def test_restoring_over_a_live_cluster_must_back_up_reachable_writes(
     excuse,
 ) -> None:
+    """A restore over the running cluster drops the key in COPY, and that copy is then destroyed.
+
+    Both are violations, unless the `undo` backup has the key or a fault made it `uncopyable`.
+    """
     restored = evolve(RESTORED[0], census=evolve(RESTORED[0].census, **excuse))
     facts = (*SERVES, f.LossAccepted(request="restore -over-living"), restored, announced("c2"))
     assert bool(make.violation_of(KEPT, *facts)) is not bool(excuse)
@@ -125,6 +153,10 @@ def test_restoring_over_a_live_cluster_must_back_up_reachable_writes(
 
 
 def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
+    """In SERVES, cluster c1 writes "k" at revision 2.
+
+    Its successor c2 writes "l" at revision 2 too.
+    """
     message = make.violation_of(
         "revisions_never_go_back", *SERVES, began("c2"), wrote("l", "c2", 2)
     )
@@ -135,6 +167,10 @@ def test_a_revision_that_is_issued_twice_is_a_violation() -> None:
 def test_starting_etcd_with_a_former_schedulers_certificate_is_a_violation(
     certified_by: int, refused: bool
 ) -> None:
+    """The scheduler of epoch 1 launched the task, whose executor has since seen epoch 2.
+
+    etcd may start only if its certificate came from the newer scheduler.
+    """
     certificate = evolve(make.command_received(certified_by, recorded=False), certifies=True)
     trace = (certificate, make.etcd_started(1, epoch=1, epoch_seen=2))
     settings = evolve(make.OPTIONS, tls=True).settings()

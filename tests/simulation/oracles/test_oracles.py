@@ -447,6 +447,7 @@ CASES["backups_are_not_endless"] = Case(
 
 @pytest.mark.parametrize("name", [oracle.name for oracle in registered()])
 def test_each_oracle_accepts_a_trace_that_keeps_its_invariant(name: str) -> None:
+    """CASES must have a passing trace for every registered oracle.  "" means no violation."""
     assert make.violation_of(name, *CASES[name].passing, settings=CASES[name].settings) == ""
 
 
@@ -459,6 +460,10 @@ def test_each_oracle_rejects_a_trace_that_breaks_its_invariant(name: str) -> Non
 
 @pytest.mark.parametrize("message", proxies.REFUSED)
 def test_a_proxy_must_not_serve_a_former_cluster_or_one_from_a_failed_reseed(message: str) -> None:
+    """In each trace, a proxy returns to a replaced cluster or serves one that is later abandoned.
+
+    The trace's key is a part of the expected violation.
+    """
     assert message in make.violation_of(proxies.OWN_CLUSTER, *proxies.REFUSED[message])
 
 
@@ -475,11 +480,13 @@ def test_recording_a_zone_that_the_agent_did_not_offer_is_a_violation() -> None:
 def test_invalid_backup_and_restore_traces_are_rejected(
     name: str, trace: tuple[f.Fact, ...], expected: str
 ) -> None:
+    """The oracle `name` judges a list of events, and its violation must contain `expected`."""
     assert expected in make.violation_of(name, *trace)
 
 
 @pytest.mark.parametrize(("name", "trace"), backed_up.ACCEPTED + restorings.ACCEPTED)
 def test_valid_backup_and_restore_traces_are_accepted(name: str, trace: tuple[f.Fact, ...]) -> None:
+    """The oracle `name` judges a list of events.  "" means that it found no violation."""
     assert make.violation_of(name, *trace) == ""
 
 
@@ -492,12 +499,16 @@ def test_oracle_rejects_a_scheduler_that_does_not_explain_why_it_is_waiting(
 
 
 def test_oracle_lets_any_scheduler_act_if_scheduler_leader_election_is_disabled() -> None:
+    """The scheduler kills a task without having won an election.  "" means no violation."""
     alone = evolve(make.SETTINGS, elected=False)
     assert make.violation_of("only_the_leader_acts", make.stepped(None, KILL), settings=alone) == ""
 
 
 def test_oracle_rejects_a_reseed_while_a_member_answers_probes_with_an_auth_error() -> None:
-    """A member that denies a probe may still have a leader."""
+    """The scheduler saves the start of a reseed after etcd-3 has denied a probe.
+
+    A member that denies a probe may still have a leader.
+    """
     probe = c.ProbeMember(member="etcd-3", client_url="")
     refusal = e.CommandFailed(command=probe, reason="etcdserver: user name is empty")
     message = make.violation_of(
@@ -512,7 +523,11 @@ def test_oracle_rejects_a_reseed_while_a_member_answers_probes_with_an_auth_erro
 
 @pytest.mark.parametrize(("now", "expected"), [(49.0, "was committed 39.0 s ago"), (51.0, "")])
 def test_reseeding_soon_after_a_successful_write_is_a_violation(now: float, expected: str) -> None:
-    """This holds even if the probe interval is longer than that timeout."""
+    """A write commits at 10 s, and a reseed begins at `now`.
+
+    The write counts as recent for the probe interval or the reseed timeout, whichever is shorter:
+    here 40 s.  "" means no violation.
+    """
     settings = evolve(make.SETTINGS, probe_interval=60.0, reseed_timeout=40.0)
     message = make.violation_of(
         "reseeds_only_when_quorum_is_gone",
@@ -534,6 +549,11 @@ def test_reseeding_soon_after_a_successful_write_is_a_violation(now: float, expe
 def test_a_manual_reseed_is_allowed_as_soon_as_writes_fail(
     by_operator: bool, failed_at: float, accepted: bool
 ) -> None:
+    """A test write commits at 10 s, another fails at `failed_at`, and a reseed begins at 49 s.
+
+    Only an operator may reseed so soon, and only if writes have failed since the commit for longer
+    than a probe's timeout.
+    """
     probe = c.ProbeProgress(member="etcd-3", client_url="")
     failure = make.stepped(e.CommandFailed(command=probe, reason="refused"), now=failed_at)
     verdict = make.violation_of(
@@ -552,7 +572,11 @@ NOT_COMMITTING = "reported healthy, but no quorum was seen committing"
 
 
 def test_the_health_invariant_ignores_reports_from_a_finished_reseed() -> None:
-    """Two of three members report a hold, which rules out commits unless that reseed is over."""
+    """Two of three executors report that the reseed to generation 2 has stopped their etcds.
+
+    "healthy" is then false in generation 1.  In generation 2 that reseed is over, so the reports
+    are outdated.
+    """
     for generation, expected in ((1, NOT_COMMITTING), (2, "")):
         model = make.model(evolve(make.SERVED, generation=generation), phase="healthy")
         held = [evolve(reseedings.reported(number), before=model) for number in (1, 2)]
@@ -571,7 +595,11 @@ def test_the_health_invariant_ignores_reports_from_a_finished_reseed() -> None:
 def test_a_learner_that_never_joined_does_not_count_as_a_surviving_member(
     phase: str, joined: bool, expected: str
 ) -> None:
-    """The only voter is gone.  The external member's disk decides whether the cluster is lost."""
+    """The only voter is dead, and an external learner was added.
+
+    If it never joined, it has no data, so "lost" is the only valid final phase.  If it joined,
+    "lost" is wrong.  "" means no violation.
+    """
     invited = outsiders.external_learner(2)
     record = evolve(make.SERVED, members=(make.member(1, sandbox="/s"), invited), target_size=1)
     final_state = make.settled(
@@ -588,6 +616,10 @@ def test_a_learner_that_never_joined_does_not_count_as_a_surviving_member(
 def test_availability_may_be_unknown_only_while_scheduler_state_is_stale(
     replaced: bool, outdated: bool
 ) -> None:
+    """The status says "unknown" although clients have been able to write for 17 s.
+
+    The oracle accepts that only if a fault has replaced the record, and the record is outdated.
+    """
     fault = [f.RecordReplaced(record=make.SERVED)] if replaced else []
     unknown = evolve(CAN_WRITE, headline=Availability(), record_outdated=outdated)
     assert (not make.violation_of("the_headline_is_true", *fault, unknown)) is (

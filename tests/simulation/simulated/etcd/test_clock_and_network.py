@@ -45,9 +45,9 @@ def test_callbacks_run_in_the_order_of_their_due_times() -> None:
     clock.run_until(5.0)
     assert seen == ["a", "b", "c", "d"]
     assert clock.now == 5.0
-    clock.call_at(1.0, seen.append, "late")
+    clock.call_at(1.0, seen.append, "late")  # a time in the past means now
     assert clock.next_time() == 5.0
-    assert [clock.step(), clock.step()] == [True, False]
+    assert [clock.step(), clock.step()] == [True, False]  # one callback was left
 
 
 def test_clock_raises_an_error_on_an_endless_loop_of_callbacks() -> None:
@@ -83,7 +83,10 @@ def test_cutting_a_link_drops_new_messages_and_those_in_transit(network: Network
 def test_messages_are_delivered_late_if_a_cut_link_is_repaired_soon_enough(
     network: Network,
 ) -> None:
-    """This models TCP, which retransmits unacknowledged data for a while."""
+    """This models TCP, which retransmits for 15 s.
+
+    The first cut lasts 5 s, and the second 54 s.
+    """
     network.retransmit_probability = 1.0
     seen: list[str] = []
     network.cut("a", "b")
@@ -110,11 +113,11 @@ def test_a_partition_separates_groups_and_isolation_cuts_off_one_endpoint(networ
     assert network.connected("a", "b")
     assert not network.connected("a", "c")
     with pytest.raises(ImpossibleWorld):
-        network.add_endpoint("a")
+        network.add_endpoint("a")  # the fixture has already added "a"
 
 
 def test_each_call_ends_once_with_a_response_or_a_failure(network: Network) -> None:
-    """The failures are a closed port, a cut before the request, and a cut after it."""
+    """Each call has a timeout of 1 s.  The first succeeds, and the other three fail."""
     echo = Echo()
     answers: list[Any] = []
     assert network.listen("b", 1, echo)
@@ -125,16 +128,16 @@ def test_each_call_ends_once_with_a_response_or_a_failure(network: Network) -> N
 
     call()
     network.clock.run_until(2.0)
-    call(2)
+    call(2)  # nothing listens on port 2
     network.clock.run_until(4.0)
-    network.cut("b", "a", one_way=True)
+    network.cut("b", "a", one_way=True)  # no connection can be opened
     call()
     network.clock.run_until(6.0)
     network.heal_all()
     network.set_extra_latency("a", "b", 0.5)
     call()
     network.clock.run_until(6.7)
-    network.cut("a", "b")
+    network.cut("a", "b")  # the request has arrived, but the reply has not
     network.clock.run_until(8.0)
     assert answers == [
         "hello",
@@ -165,7 +168,7 @@ def test_files_can_be_renamed_copied_and_deleted_and_survive_a_power_cut() -> No
     assert host.disk.read("/y") is page
     assert host.disk.read("/z") is not page
     with pytest.raises(ImpossibleWorld):
-        host.disk.write("/z", page)
+        host.disk.write("/z", page)  # the path exists
     host.disk.delete("/z")
     assert host.disk.read("/z") is None
     host.disk.stalled_until = 3.0

@@ -26,7 +26,7 @@ from tests.simulation.simulated.etcd.contract import (
 def test_a_new_cluster_token_changes_the_ids_only_if_the_member_has_no_data(
     cluster: Cluster,
 ) -> None:
-    cluster.start(0, [0], token="one")
+    cluster.start(0, [0], token="one")  # member 0, with itself as the initial cluster
     until(cluster, lambda: serves(cluster, 0))
     first = health(cluster, 0)
     cluster.kill(0)
@@ -45,14 +45,17 @@ def test_a_new_cluster_token_changes_the_ids_only_if_the_member_has_no_data(
 def test_a_member_with_a_wiped_data_directory_cannot_rejoin_its_cluster(
     cluster: Cluster,
 ) -> None:
-    """The data directory determines a member's identity.  Without one, the peers' list does."""
+    """A member without data can only ask its peers who it is, and exits in each of three cases.
+
+    No peer runs, the peers know it as started, or the leader expects log entries that it has lost.
+    """
     cluster.start(0, [0, 1], state="existing")
     assert wait_for_exit(cluster, 0) == 1
     assert cluster.logged(0, "cannot fetch cluster info from peer urls")
     cluster.wipe(0)
     bootstrap(cluster, 3)
     follower = (leader_of(cluster, range(3)) + 1) % 3
-    assert cluster.put(0, "a") == 2
+    assert cluster.put(0, "a") == 2  # `put` returns the revision
     until(cluster, lambda: health(cluster, follower).revision == 2)
     cluster.kill(follower)
     cluster.wipe(follower)
@@ -69,7 +72,10 @@ def test_a_member_with_a_wiped_data_directory_cannot_rejoin_its_cluster(
 def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluster(
     cluster: Cluster,
 ) -> None:
-    """The new cluster has one member and the same data, and no old member can join it."""
+    """The new cluster has one member and the same data, and no old member can join it.
+
+    A call's first argument is the member that is asked.  `put` and `get` return the key's revision.
+    """
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2
     assert cluster.put(0, "b") == 3
@@ -78,7 +84,7 @@ def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluste
     snapshot = cluster.snapshot(0)
     for number in range(3):
         cluster.kill(number)
-    cluster.copy_data(0, 7)
+    cluster.copy_data(0, 7)  # sets the old data aside, under an unused member number
     cluster.wipe(0)
     cluster.restore(snapshot, 0, "generation-2")
     cluster.start(0, [0])
@@ -111,7 +117,11 @@ def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluste
 
 
 def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluster) -> None:
-    """Revisions continue above all earlier ones, if this version's tool can raise them."""
+    """Member 8, which never existed, restores a snapshot.
+
+    Revisions continue above all earlier ones, if this version's tool can raise them.  `put` and
+    `get` return the key's revision, or 0 if it is missing.
+    """
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2
     assert cluster.put(0, "b") == 3
@@ -136,7 +146,10 @@ def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluste
 
 
 def test_force_new_cluster_keeps_the_cluster_id(cluster: Cluster) -> None:
-    """The forced member keeps its own ID too, and the others are removed permanently."""
+    """The forced member keeps its own ID too, and the others are removed permanently.
+
+    `put` and `get` return the key's revision, and the first write gets revision 2.
+    """
     bootstrap(cluster, 3)
     for number in range(40):
         assert cluster.put(0, f"k{number}") == number + 2
@@ -167,7 +180,7 @@ def test_force_new_cluster_may_drop_the_last_acknowledged_write(cluster: Cluster
     follower = (leader_of(cluster, range(3)) + 1) % 3
     cluster.wait(0.3)
     for number in range(40):
-        assert cluster.put(follower, f"k{number}") == number + 2
+        assert cluster.put(follower, f"k{number}") == number + 2  # revisions 2 to 41
     for number in (follower, (follower + 1) % 3, (follower + 2) % 3):
         cluster.kill(number)
     cluster.start(follower, range(3), force=True)
@@ -181,7 +194,10 @@ def test_force_new_cluster_may_drop_the_last_acknowledged_write(cluster: Cluster
 def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
     cluster: Cluster,
 ) -> None:
-    """Status reports the NOSPACE alarm."""
+    """Values of 300 kB fill a quota of 1 MiB, and Status then reports the NOSPACE alarm.
+
+    `put` and `get` return the key's revision.
+    """
     cluster.start(0, [0], quota=1024 * 1024)
     until(cluster, lambda: serves(cluster, 0))
     assert cluster.put(0, "k0", 300_000) == 2
@@ -199,10 +215,10 @@ def test_an_exceeded_quota_rejects_writes_but_not_reads_or_progress_probes(
     full = health(cluster, 0)
     assert full.alarms == (Alarm(full.member_id, "NOSPACE"),)
     assert full.is_serving_voter
-    assert cluster.progress(0) is None
+    assert cluster.progress(0) is None  # a proposal that writes no key still commits
     assert health(cluster, 0).revision == full.revision
     assert cluster.get(0, "k0", serializable=False) == 2
-    cluster.disarm(0, full.member_id)
+    cluster.disarm(0, full.member_id)  # the next large write raises the alarm again
     assert health(cluster, 0).alarms == ()
     assert failure_of(cluster.put(0, "again", 300_000))[1] == no_space[1]
     assert health(cluster, 0).alarms == full.alarms

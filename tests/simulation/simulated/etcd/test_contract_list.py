@@ -28,12 +28,13 @@ from tests.simulation.simulated.etcd.contract import (
 def test_a_learner_joins_and_is_promoted(cluster: Cluster) -> None:
     """etcd allows one learner, and promotes it only after it has caught up.
 
-    A learner rejects nearly every call.
+    A learner rejects nearly every call.  Calls go to the member in their first argument, and return
+    a revision or None on success.
     """
     bootstrap(cluster, 1)
     for number in range(20):
         assert cluster.put(0, f"k{number}") == number + 2
-    learner = cluster.add(0, 1)
+    learner = cluster.add(0, 1)  # asks member 0 to add member 1
     assert isinstance(learner, ListedMember)
     assert (learner.name, learner.learner) == ("", True)
     assert failure_of(cluster.add(0, 2)) == (
@@ -86,7 +87,7 @@ NOT_FOUND = Outcome.REFUSED, "etcdserver: member not found"
 
 
 def remove_member(cluster: Cluster, via: int, member: str) -> None:
-    """Remove `member` through member `asked`, with retries: an election may drop the proposal."""
+    """Remove `member` through member `via`, with retries: an election may drop the proposal."""
 
     def gone() -> bool:
         answer = cluster.remove(via, member)
@@ -111,6 +112,10 @@ def add_learner(cluster: Cluster, via: int, number: int) -> None:
 def test_membership_changes_need_connected_voters_and_removed_members_cannot_rejoin(
     cluster: Cluster,
 ) -> None:
+    """etcd changes its members only if enough voters have been connected for HEALTHY_AFTER seconds.
+
+    The cluster shrinks from five.  `add(a, b)` asks member a to add member b as a learner.
+    """
     began = time.monotonic()
     bootstrap(cluster, 5)
     unhealthy = Outcome.REFUSED, "etcdserver: unhealthy cluster"

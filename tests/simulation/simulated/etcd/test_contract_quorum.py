@@ -25,7 +25,11 @@ from tests.simulation.simulated.etcd.contract import (
 
 
 def test_a_new_single_member_cluster_serves_reads_and_writes(cluster: Cluster) -> None:
-    """Status and writes work, and a progress probe does not change the revision."""
+    """Status and writes work, and a progress probe commits an entry without changing the revision.
+
+    `put` and `get` return the key's revision, or 0 if it is missing.  `progress` returns None on
+    success.
+    """
     bootstrap(cluster, 1)
     # The cluster's version is agreed on through raft, too, a moment after the first leader.
     until(cluster, lambda: has_applied_all(cluster, 0))
@@ -48,10 +52,10 @@ def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Clu
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))
     term = health(cluster, old).term
-    assert cluster.put(old, "a") == 2
+    assert cluster.put(old, "a") == 2  # `put` and `get` return the key's revision
     cluster.kill(old)
     others = [number for number in range(3) if number != old]
-    gone = health(cluster, others[0]).leader
+    gone = health(cluster, others[0]).leader  # the dead leader, until an election
     until(cluster, lambda: health(cluster, others[0]).leader not in ("", gone))
     revision = put_until_acknowledged(cluster, others[0], "b")
     assert health(cluster, others[0]).term > term
@@ -62,7 +66,11 @@ def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Clu
 
 
 def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) -> None:
-    """A member that is restarted without a quorum does not respond at all."""
+    """A member that is restarted without a quorum does not respond at all.
+
+    The three writes get the revisions 2 to 4, which `get` returns.  Outcome.UNKNOWN means that a
+    call has timed out.
+    """
     bootstrap(cluster, 3)
     for number in range(3):
         assert isinstance(cluster.put(number, f"k{number}"), int)
@@ -80,6 +88,7 @@ def test_without_a_quorum_a_member_serves_only_local_requests(cluster: Cluster) 
     assert failure_of(cluster.put(0, "lost"))[0] is Outcome.UNKNOWN
     assert len(members_of(cluster.members(0, linearizable=False))) == 3
     answer = cluster.members(0, linearizable=True)
+    # etcd 3.4 always lists its members locally.
     if cluster.version.startswith("3.4"):
         assert len(members_of(answer)) == 3
     else:
@@ -125,7 +134,7 @@ def test_the_leader_transfers_its_leadership_on_request_and_on_sigterm(cluster: 
     assert cluster.move_leader(old, new_id) is None
     until(cluster, lambda: leader_of(cluster, range(3)) == new)
     cluster.terminate(new)
-    assert wait_for_exit(cluster, new) == -15
+    assert wait_for_exit(cluster, new) == -15  # ended by SIGTERM
     until(cluster, lambda: health(cluster, old).leader not in ("", new_id))
 
 

@@ -24,8 +24,11 @@ SCHEDULES = int(os.environ.get("ETCD_MESOS_RAFT_SCHEDULES", "200"))
 
 @pytest.mark.parametrize("batch", range(10))
 def test_rafts_safety_properties_hold_under_random_faults(batch: int) -> None:
-    """Election safety, log matching, leader completeness, state machine safety, and no
-    acknowledged write is lost, whatever is killed, paused, cut, stalled or reconfigured."""
+    """Each schedule kills, pauses, cuts, stalls and reconfigures members at random.
+
+    `run` asserts election safety, log matching, leader completeness and state machine safety, and
+    that no acknowledged write is lost.
+    """
     for seed in range(batch, SCHEDULES, 10):
         try:
             Schedule(seed).run()
@@ -37,6 +40,10 @@ def test_rafts_safety_properties_hold_under_random_faults(batch: int) -> None:
 def test_votes_and_entries_are_on_disk_before_they_are_acknowledged(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """The test intercepts each reply to a vote request or an append, and checks the sender's disk.
+
+    The final counts show that the 40 random schedules have exercised both checks.
+    """
     world: World
     counted = {"votes": 0, "appends": 0}
 
@@ -74,6 +81,7 @@ def test_votes_and_entries_are_on_disk_before_they_are_acknowledged(
 
 
 def test_random_fault_runs_produce_many_elections_membership_changes_and_writes() -> None:
+    """The random schedules would prove little about raft if hardly anything happened in them."""
     elections = changes = acknowledged = 0
     for seed in range(20):
         schedule = Schedule(seed)
@@ -81,6 +89,7 @@ def test_random_fault_runs_produce_many_elections_membership_changes_and_writes(
         elections += len(schedule.checker.leaders)
         acknowledged += len(schedule.checker.acknowledged)
         entries = schedule.checker.applied.values()
+        # The entries of term 1 are the initial members.
         changes += sum(e.kind in CONFIGURATION_KINDS and e.term > 1 for e in entries)
     assert elections > 60
     assert changes > 10

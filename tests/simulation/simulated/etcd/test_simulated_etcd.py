@@ -42,23 +42,25 @@ def leader_and_followers(world: World) -> tuple[int, list[int]]:
 def test_a_write_whose_reply_is_lost_is_applied_with_an_unknown_outcome() -> None:
     world = World()
     world.bootstrap(3)
+    # `fate` returns a message's delay, or None to drop the message.
     world.network.fate = lambda message, *_: None if message is Message.REPLY else 0.0
     answer = world.call_and_wait(world.client.put, url(0), "a")
     assert isinstance(answer, GatewayError)
     assert (answer.outcome, str(answer)) == (Outcome.UNKNOWN, "no answer within 2 s")
     world.network.fate = None
-    assert world.call_and_wait(world.client.get, url(1), "a") == 2
+    assert world.call_and_wait(world.client.get, url(1), "a") == 2  # the key's revision
 
 
 def test_a_write_whose_request_is_lost_is_dropped_with_an_unknown_outcome() -> None:
     world = World()
     world.bootstrap(3)
+    # `fate` returns a message's delay, or None to drop the message.
     world.network.fate = lambda message, *_: None if message is Message.REQUEST else 0.0
     answer = world.call_and_wait(world.client.put, url(0), "a")
     assert isinstance(answer, GatewayError)
     assert answer.outcome is Outcome.UNKNOWN
     world.network.fate = None
-    assert world.call_and_wait(world.client.get, url(1), "a") == 0
+    assert world.call_and_wait(world.client.get, url(1), "a") == 0  # the key is missing
 
 
 def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
@@ -77,7 +79,7 @@ def test_a_write_without_quorum_commits_when_quorum_comes_back() -> None:
         world.start(other)
     world.until(lambda: all(process.ready for process in world.processes.values()))
     world.run(3.0)
-    assert world.call_and_wait(world.client.get, url(others[0]), "late") == 2
+    assert world.call_and_wait(world.client.get, url(others[0]), "late") == 2  # the key's revision
 
 
 def test_refused_unreachable_and_unanswered_calls_have_different_errors() -> None:
@@ -108,10 +110,10 @@ def test_refused_unreachable_and_unanswered_calls_have_different_errors() -> Non
 
 
 def test_only_the_first_of_two_concurrent_membership_changes_is_applied() -> None:
-    """The second becomes an empty entry, and its client gets no response."""
+    """The second change becomes an empty entry, and its client gets no response."""
     world = World()
     world.bootstrap(3)
-    world.run(6.0)
+    world.run(6.0)  # etcd allows changes only after peers have been connected for 5 s
     leader, _ = leader_and_followers(world)
     answers: list[Any] = []
     for new in (7, 8):
@@ -170,7 +172,7 @@ def test_without_pre_vote_a_member_back_from_a_partition_forces_a_new_election()
 def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heals() -> None:
     world = World()
     world.bootstrap(3)
-    world.run(6.0)
+    world.run(6.0)  # etcd allows changes only after peers have been connected for 5 s
     leader, others = leader_and_followers(world)
     removed = world.processes[f"m{others[0]}"]
     world.network.isolate(removed.host.name)
@@ -181,12 +183,13 @@ def test_a_member_removed_during_a_partition_exits_only_after_the_partition_heal
     assert removed.running
     world.network.heal_all()
     world.run(1.0)
-    assert removed.status == 0
+    assert removed.status == 0  # its exit status
     assert "permanently removed" in removed.log[-1]
 
 
 def test_a_member_with_no_data_and_a_different_cluster_token_starts_a_second_cluster() -> None:
-    """etcd does nothing to prevent this."""
+    """Member 5 bootstraps alone beside the running member 0, and etcd does nothing to prevent
+    that."""
     world = World()
     world.bootstrap(1)
     other = world.start(5, [5], token="another")
@@ -198,7 +201,11 @@ def test_a_member_with_no_data_and_a_different_cluster_token_starts_a_second_clu
 
 
 def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
-    """The write-ahead log decides, not the name or the ports, as observed with real etcd."""
+    """The write-ahead log decides, not the name or the ports, as observed with real etcd.
+
+    A copy of a dead follower's data starts as m9 on another host.  The two cannot both serve under
+    that ID.
+    """
     world = World()
     processes = world.bootstrap(3)
     _, others = leader_and_followers(world)
@@ -218,6 +225,10 @@ def test_a_process_on_another_members_directory_takes_that_members_id() -> None:
 
 
 def test_two_etcd_processes_cannot_share_a_data_directory_or_port() -> None:
+    """`second` has its own ports, and waits for the lock on the directory of `first`.
+
+    `third` has the same ports as `first`, and exits with status 1.
+    """
     world = World()
     first = world.bootstrap(1)[0]
     options = EtcdOptions(
@@ -274,7 +285,7 @@ def restore_snapshot(snapshot: Snapshot, version: str = "3.5.30", **options: Any
 
 
 def test_a_restore_bumps_revisions_only_if_the_version_supports_it() -> None:
-    """3.4.23 does not know the flag."""
+    """The default version here is 3.5.30.  The tool of 3.4.23 does not know the flag."""
     world = World()
     world.bootstrap(1)
     snapshot = world.call_and_wait(world.client.snapshot, url(0))
@@ -314,10 +325,11 @@ def test_a_member_that_joins_by_raft_snapshot_often_serves_clients_only_after_a_
 def test_a_leader_that_removes_its_only_peer_serves_alone_at_once() -> None:
     world = World()
     world.bootstrap(2)
-    world.run(6.0)
+    world.run(6.0)  # etcd allows changes only after peers have been connected for 5 s
     leader, others = leader_and_followers(world)
     member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
     assert world.call_and_wait(world.client.remove_member, url(leader), member_id) is None
+    # None means that a proposal was committed.
     assert world.call_and_wait(world.client.prove_progress, url(leader)) is None
 
 
@@ -334,7 +346,7 @@ def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_commi
         leader, others = leader_and_followers(world)
         member_id = hex_id(world.processes[f"m{others[0]}"].member_id)
         assert world.call_and_wait(world.client.remove_member, url(leader), member_id) is None
-        if probed:
+        if probed:  # commit one more entry
             assert world.call_and_wait(world.client.prove_progress, url(leader)) is None
         world.processes[f"m{leader}"].kill()
         restarted = world.start(leader)
@@ -343,10 +355,14 @@ def test_a_member_removal_survives_sigkill_only_once_another_raft_entry_is_commi
 
 
 def test_member_add_succeeds_until_the_leader_notices_that_a_follower_is_dead() -> None:
+    """The leader counts a killed follower as connected for a moment.
+
+    After 0.1 s it has noticed the death, and refuses the add.
+    """
     for pause, passes in ((0.0, True), (0.1, False)):
         world = World()
         world.bootstrap(3)
-        world.run(6.0)
+        world.run(6.0)  # etcd allows changes only after peers have been connected for 5 s
         leader, others = leader_and_followers(world)
         world.processes[f"m{others[0]}"].kill()
         world.run(pause)
@@ -383,6 +399,10 @@ def test_the_executors_flags_are_parsed_and_unknown_flags_are_rejected() -> None
 
 
 def test_an_idle_cluster_schedules_no_events() -> None:
+    """The simulation skips idle heartbeats, so no timer is pending.
+
+    Each log still ends with the entry in which a member published its attributes at startup.
+    """
     world = World()
     world.bootstrap(3)
     world.run(10.0)
@@ -391,15 +411,17 @@ def test_an_idle_cluster_schedules_no_events() -> None:
 
 
 def test_hashing_blocks_a_member_for_a_second_per_million_keys() -> None:
+    """While the leader hashes 9 million keys, it commits writes but cannot apply or read them."""
     world = World()
     world.etcd.bulk_data = BulkData(keys=9_000_000)
     world.bootstrap(3)
     leader, (follower, _) = leader_and_followers(world)
     hashes: list[Any] = []
     started_at = world.clock.now
+    # Revision 0 means the newest.
     world.client_with_timeout(20.0).hash_at(url(leader), 0, hashes.append)
     world.run(0.1)
-    assert world.call_and_wait(world.client.put, url(follower), "a") == 2
+    assert world.call_and_wait(world.client.put, url(follower), "a") == 2  # the revision
     status = world.call_and_wait(world.client.status, url(leader))
     assert status.database_blocked
     assert status.applied_index < status.commit_index
@@ -411,10 +433,11 @@ def test_hashing_blocks_a_member_for_a_second_per_million_keys() -> None:
 
 
 def test_a_new_member_receives_a_large_database_at_the_rate_of_the_link() -> None:
+    """400 MB take 40 s at 10 MB/s."""
     world = World()
     world.etcd.bulk_data = BulkData(size=400_000_000, link_rate=10e6)
     world.bootstrap(3)
-    world.run(6.0)
+    world.run(6.0)  # etcd allows changes only after peers have been connected for 5 s
     world.call_and_wait(world.client.add_member, url(0), ("http://h3:2380",))
     learner = world.start(3, range(4), initial_cluster_state="existing")
     world.run(39.0)

@@ -103,6 +103,10 @@ class FaultInjector:
 
 @pytest.mark.parametrize("seed", [*range(12), 148, 249])
 def test_simulated_mesos_stays_consistent_under_random_faults(seed: int) -> None:
+    """Each `check` raises if the simulation is in a state that the real system cannot reach.
+
+    After the faults, all agents and the scheduler must reconnect.
+    """
     world = MinimalWorld(seed)
     world.run_until_phase("healthy", within=60.0)
     injector = FaultInjector(world, seed)
@@ -122,6 +126,10 @@ def fully_connected(world: MinimalWorld) -> bool:
 
 
 def test_the_simulation_refuses_to_mark_an_agent_gone_while_its_host_is_on() -> None:
+    """MARK_AGENT_GONE promises that the agent's tasks have stopped.
+
+    The host 10.0.0.1 still runs.
+    """
     world = MinimalWorld(1)
     world.run(5.0)
     with pytest.raises(ImpossibleWorld, match="has power"):

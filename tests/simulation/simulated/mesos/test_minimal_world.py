@@ -26,6 +26,7 @@ def test_an_etcd_that_was_killed_is_started_again_in_place() -> None:
     assert executor.etcd is not None
     assert executor.etcd is not first
     assert world.phase == "healthy"
+    # The member still has its original task.
     assert [m.tasks[0].id for m in world.scheduler.model.record.members].count(task) == 1
 
 
@@ -61,7 +62,7 @@ def test_a_new_scheduler_takes_the_cluster_over() -> None:
     world.start_scheduler()
     assert world.run_until_phase("healthy", within=60.0), world.phase
     assert len(world.etcd.processes) == 3
-    assert world.scheduler.model.record.epoch == 2
+    assert world.scheduler.model.record.epoch == 2  # each takeover raises the epoch by one
 
 
 def test_the_cluster_is_healthy_after_all_agent_daemons_restart() -> None:

@@ -82,7 +82,7 @@ def test_the_standby_is_elected_as_soon_as_the_leader_closes_its_session() -> No
 
 def test_a_killed_leader_is_replaced_only_after_its_session_expires() -> None:
     ensemble, first, second = leader_and_standby()
-    first.client.abandon()
+    first.client.abandon()  # the process dies without closing its session
     ensemble.run(SESSION_SECONDS - 1.0)
     assert second.new_events() == []
     ensemble.run(3.0)
@@ -90,6 +90,11 @@ def test_a_killed_leader_is_replaced_only_after_its_session_expires() -> None:
 
 
 def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> None:
+    """The leader is cut off from ZooKeeper for 8 s, and its session lasts 3 s.
+
+    The loop notes when it first reports the loss, and when the standby gets its first event, which
+    is its election.
+    """
     ensemble, first, second = leader_and_standby()
     ensemble.network.cut(first.host, ADDRESS[0])
     lost_at = gained_at = None
@@ -105,7 +110,7 @@ def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> 
     assert lost_at <= gained_at
     ensemble.network.heal(first.host, ADDRESS[0])
     ensemble.run(2.0)
-    assert first.new_events() == [LeaderSeen]
+    assert first.new_events() == [LeaderSeen]  # it is now a standby
 
 
 def test_the_leading_scheduler_regains_leadership_after_a_short_partition() -> None:
