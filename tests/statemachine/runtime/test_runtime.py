@@ -458,9 +458,10 @@ def test_a_timer_in_the_past_fires_at_once() -> None:
 
 def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
     """The first step sets a timer for 20 ms, and the second sets none.  The run lasts 50 ms."""
+    events = []
 
     def core(model: Model, event: Event, now: float) -> Step[Model, str]:
-        assert not isinstance(event, TimerFired)
+        events.append(event)
         if event == START:
             runtime.post(Message(text="never mind"))
             return Step(model=model, wake_at=now + 0.02)
@@ -471,6 +472,7 @@ def test_a_step_without_a_wake_time_cancels_the_timer() -> None:
 
     runtime = new_runtime(core, FakeStore([]))
     assert runtime.run(START) == 0
+    assert events == [START, Message(text="never mind"), Message(text="end")]
 
 
 def test_events_from_other_threads_wake_the_loop() -> None:
