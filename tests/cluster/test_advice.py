@@ -22,6 +22,10 @@ def test_the_advice_file_has_no_unknown_or_duplicate_reason_codes():
 
 
 def test_each_placeholder_in_the_advice_maps_to_one_existing_message_field():
+    """A placeholder's name is `code.key` or `key`, for a `{key}` in a reason's message template.
+
+    Its label must not also stand for a different key.
+    """
     details = {f"{code}.{key}" for code in Code for key in re.findall(r"\{(\w+)", code.value)}
     keys = {detail.partition(".")[2] for detail in details}
     assert ADVICE.placeholders.keys() <= details | keys

@@ -39,6 +39,11 @@ def agent_a_after(*failures: tuple[float, Failure]) -> dict[str, AgentFailures]:
 def test_the_backoff_depends_on_the_kind_and_number_of_failures(
     failures: list[tuple[float, Failure]], backoff_ends_at: float, avoided: bool
 ) -> None:
+    """Agent a has these (time, kind) failures, and its backoff starts at 300 s, up to 1000 s.
+
+    An agent in backoff is chosen last.  It is also `avoided`, as probably broken, after a failed
+    launch or after two failures in a row.
+    """
     agent_failures = agent_a_after(*failures)
     for moment, in_backoff in ((backoff_ends_at - 0.5, True), (backoff_ends_at, False)):
         assert ("a" in backed_off_at(agent_failures, moment)) is in_backoff
@@ -46,6 +51,10 @@ def test_the_backoff_depends_on_the_kind_and_number_of_failures(
 
 
 def test_a_failure_does_not_change_the_backoff_of_other_agents() -> None:
+    """A member fails on agent a at 0 s, and a launch fails on agent b at 10 s.
+
+    Both agents are then in backoff, but only a failed launch gets an agent avoided at once.
+    """
     agent_failures = back_off_from(
         agent_a_after((0.0, Failure.MEMBER)), {"b": frozenset()}, Failure.LAUNCH, SETTINGS, 10.0
     )

@@ -20,15 +20,19 @@ def retry_delays(count: int, lasting: float) -> list[float]:
 
 
 def test_the_retry_delay_doubles_up_to_the_maximum() -> None:
-    """A single failure means little, so the first retry is immediate."""
+    """The delay doubles from 2 s up to 100 s, over nine attempts that each last 1 s.
+
+    A single failure means little, so the first retry is immediate.
+    """
     assert retry_delays(9, lasting=1.0) == [0, 2, 4, 8, 16, 32, 64, 100, 100]
 
 
 def test_retries_continue_after_thousands_of_failures() -> None:
+    """After 2000 failed attempts to add a member, the delay is still the maximum of 100 s."""
     assert retry_delays(2000, lasting=1.0)[-1] == 100
 
 
 def test_old_failures_do_not_increase_the_retry_delay() -> None:
-    """A failure is consecutive only if it comes soon after the previous wait has ended."""
+    """Failures are consecutive only if an attempt lasts less than the maximum delay of 100 s."""
     assert retry_delays(3, lasting=99.0) == [0, 2, 4]
     assert retry_delays(3, lasting=100.0) == [0, 0, 0]

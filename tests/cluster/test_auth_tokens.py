@@ -26,7 +26,11 @@ MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
 def test_a_reseeded_cluster_starts_at_a_higher_raft_index_than_all_earlier_clusters(
     recoveries: list[tuple[float, bool]],
 ) -> None:
-    """Each cluster commits 100,000 entries a second, and its data may be lost."""
+    """Each cluster commits 100,000 entries a second, and its data may be lost.
+
+    The new index is derived from the clock, and from the old index if the data still has that.  The
+    start index can also be recognised later, here after 500 more entries.
+    """
     now = NOW
     index = 0
     for lifetime, data_is_lost in recoveries:
@@ -41,6 +45,10 @@ def test_a_reseeded_cluster_starts_at_a_higher_raft_index_than_all_earlier_clust
 def test_a_reseed_picks_a_valid_raft_index_even_if_the_clock_is_wrong(
     clock: float,
 ) -> None:
+    """The data has the index of an earlier seed, RAISED_INDEX, and an absurd one, 2**64 - 1.
+
+    The result exceeds the first, and stays below 2**53, the largest that metrics represent exactly.
+    """
     assert RAISED_INDEX + 500 < seed_index(clock, (RAISED_INDEX, 2**64 - 1)) < 2**53
 
 
@@ -49,6 +57,10 @@ def test_a_reseed_picks_a_valid_raft_index_even_if_the_clock_is_wrong(
 def test_a_learner_is_promoted_only_after_it_has_caught_up(
     start: int, applied: int, promoted: bool
 ) -> None:
+    """The learner etcd-4 replaces etcd-2, and needs 90 % of the leader's 1000 entries.
+
+    They count from the cluster's first raft index, `start`, which is very high after a reseed.
+    """
     stage = Stage()
     stage.play("""\
         given healthy
@@ -65,6 +77,7 @@ def test_a_learner_is_promoted_only_after_it_has_caught_up(
         learner = name == "etcd-4"
         health = make.health(name, commit_index=index, applied_index=index, learner=learner)
         stage.feed(MemberProbed(member=name, health=health))
+    # The only membership change that can be pending here is the promotion of etcd-4.
     assert (stage.model.record.change is not None) is promoted
 
 
@@ -80,6 +93,11 @@ def test_a_learner_is_promoted_only_after_it_has_caught_up(
 def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_tokens(
     auth: str, options: tuple[str, ...], executor: str, warned: bool
 ) -> None:
+    """The members run the executor http://x/e, and a scheduler with `executor` takes over.
+
+    `token=t` enables authentication.  An older executor may not raise the raft index in a reseed,
+    and requests with old simple tokens would then hang.  JWTs contain no index.
+    """
     stage = Stage()
     stage.settings = evolve(stage.settings, etcd_options=options)
     stage.play("given healthy")
@@ -100,6 +118,10 @@ def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_toke
 def test_status_warns_of_stale_auth_tokens_after_a_reseed(
     index: int, hours: int, warned: bool
 ) -> None:
+    """Authentication is on, a reseed ended `hours` ago, and the members are at the raft `index`.
+
+    Requests with old tokens hang only if the reseed left the index low.  The warning lasts 24 h.
+    """
     stage = Stage()
     stage.play(f"given healthy\n{ALL_SERVE} token=t\ntick 5")
     for name in MEMBERS:

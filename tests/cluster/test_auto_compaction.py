@@ -50,14 +50,17 @@ def restart_scheduler(stage: Stage, *flags: str) -> Stage:
 
 
 def test_members_of_a_new_cluster_keep_an_hour_of_history():
-    """This includes members that are added later."""
+    """The three first members get the options, and so does a fourth that is added later."""
     stage = healthy_cluster()
     stage.play(REPLACE_ETCD_3)
     assert launched_options(stage) == [KEEP_AN_HOUR] * 4
 
 
 def test_an_existing_cluster_gets_no_auto_compaction_by_default():
-    """The cluster's record was written by a scheduler version without this setting."""
+    """The cluster starts without compaction, and then the setting is erased from its record.
+
+    That is how an older scheduler wrote the record.  None of the four members gets an option.
+    """
     stage = healthy_cluster('auto_compaction="\\"0\\""')
     assert stage.stored is not None
     assert b'"auto_compaction": "0"' in encode(stage.stored)
@@ -67,6 +70,11 @@ def test_an_existing_cluster_gets_no_auto_compaction_by_default():
 
 
 def test_the_compaction_setting_persists_when_a_later_scheduler_omits_the_flag():
+    """The second scheduler sets 30 minutes, and the third has no flag.
+
+    The first three members were launched with the default of an hour, and the fourth by the third
+    scheduler.
+    """
     stage = restart_scheduler(healthy_cluster(), 'auto_compaction="\\"30m\\""')
     restart_scheduler(stage).play(REPLACE_ETCD_3)
     assert launched_options(stage) == [*[KEEP_AN_HOUR] * 3, KEEP_30_MINUTES]

@@ -177,6 +177,7 @@ both_listings = pytest.mark.parametrize("site", ["file", "http"], indirect=True)
 
 @both_listings
 def test_checking_intact_backups_causes_no_warning_and_no_extra_backup(site):
+    """The backup has revision 9, and 14 more are written while the periodic checks run."""
     site.start_with_backup()
     site.write_revisions(14)
     assert (site.warnings, site.stats["under_way"], site.restorable_ranges) == ([], None, [(9, 23)])
@@ -185,6 +186,10 @@ def test_checking_intact_backups_causes_no_warning_and_no_extra_backup(site):
 @both_listings
 @pytest.mark.parametrize("pattern", ["*", "*.db", "*-e1.json"])
 def test_a_deleted_backup_is_no_longer_shown_and_is_replaced(site, pattern):
+    """All files, the snapshot or the manifest of the only backup are deleted at the target.
+
+    That backup has revision 9.  Its replacement is taken after eight more writes, at revision 17.
+    """
     site.start_with_backup()
     name = site.stats["newest"]["name"]
     site.feed(e.BackupDrilled(drill=Drill(backup=name, at=site.unix_time(), seconds=1.0)))
@@ -202,6 +207,7 @@ def test_a_deleted_backup_is_no_longer_shown_and_is_replaced(site, pattern):
 
 
 def test_a_damaged_backup_manifest_is_detected_even_if_the_change_log_is_disabled(site):
+    """The newer of two manifests is damaged, and the scheduler checks the target every 60 s."""
     site.start_with_backup(change_log=0)
     site.back_up()
     site.files_oldest_first("*.json")[-1].write_text("{")
@@ -212,6 +218,10 @@ def test_a_damaged_backup_manifest_is_detected_even_if_the_change_log_is_disable
 @both_listings
 @pytest.mark.parametrize(("number", "last_revision"), [(2, 10), (-1, 11)])
 def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number, last_revision):
+    """The backup has revision 9, and revisions 10 to 12 each get a segment of the change log.
+
+    The deleted file is the segment of revision 11 or 12, so the range ends just before that.
+    """
     site.start_with_backup()
     site.write_revisions(3)
     site.files_oldest_first("*.seg")[number].unlink()
@@ -224,6 +234,10 @@ def test_a_deleted_change_log_segment_shortens_the_restorable_range(site, number
 
 @pytest.mark.parametrize("unrestorable_fields", [{"etcd_version": "3.9.0"}, {"size": 2**40}])
 def test_a_new_backup_is_taken_if_the_latest_cannot_be_restored(site, unrestorable_fields):
+    """The manifest now claims a newer etcd than the scheduler's, or a size above the quota.
+
+    The scheduler checks the target every 60 s.
+    """
     site.start_with_backup(options="etcd=3.5.30")
     backup = site.model.backups.last
     site.store_backup(evolve(backup, **unrestorable_fields))
@@ -232,6 +246,7 @@ def test_a_new_backup_is_taken_if_the_latest_cannot_be_restored(site, unrestorab
 
 
 def test_a_truncated_last_change_log_file_causes_a_warning_and_a_new_backup(site):
+    """The backup has revision 9, and the truncated segment had revision 10."""
     site.start_with_backup()
     site.write_revisions(1)
     site.files_oldest_first("*.seg")[-1].write_bytes(b"{")
@@ -240,6 +255,10 @@ def test_a_truncated_last_change_log_file_causes_a_warning_and_a_new_backup(site
 
 
 def test_each_change_of_encryption_keys_triggers_one_backup(site):
+    """Schedulers take over in turn: encryption is turned on, gets another key, and is turned off.
+
+    Each time, the operator acknowledges the change, and the previous backup is reported as `fault`.
+    """
     site.start_with_backup()
     for keys, fault in (
         ([OLD_KEY], "not encrypted"),
@@ -267,6 +286,11 @@ def newest_log_is_encrypted(site):
 
 @pytest.mark.parametrize("record", ["current", "of an earlier version"])
 def test_turning_off_backup_encryption_needs_operator_confirmation(site, record):
+    """Backups are encrypted for OLD_KEY, and a scheduler without a public key takes over.
+
+    It keeps encrypting until the operator acknowledges the finding.  If the record is too old to
+    name the key, the scheduler learns it from the backups.
+    """
     start_with_encryption(site)
     if record != "current":
         site.stored = evolve(site.stored, protections=UNPROTECTED)
@@ -291,6 +315,11 @@ def test_turning_off_backup_encryption_needs_operator_confirmation(site, record)
 
 
 def test_writes_stay_restorable_while_backup_encryption_is_being_turned_off(site):
+    """A scheduler without a public key takes over, and the operator confirms that.
+
+    Two revisions are written while the first plain backup is uploaded.  The restorable range still
+    has no gap since the very first backup, at revision 9.
+    """
     start_with_encryption(site)
     site.restart_scheduler()
     site.write_revisions(1)
@@ -306,6 +335,10 @@ def test_writes_stay_restorable_while_backup_encryption_is_being_turned_off(site
 
 
 def test_a_wrong_backup_decryption_key_causes_a_warning_but_no_new_backup(site):
+    """The newest backup is encrypted for NEW_KEY, but at first only OLD_KEY's private key is given.
+
+    The scheduler checks the target every 60 s.  `under_way` would show a backup in progress.
+    """
     site.start_with_backup()
     site.restart_scheduler(NEW_KEY)
     site.run_checks(9)
@@ -320,6 +353,11 @@ def test_a_wrong_backup_decryption_key_causes_a_warning_but_no_new_backup(site):
 
 @pytest.mark.parametrize("new_url", [False, True])
 def test_a_read_only_cluster_is_backed_up_again_if_its_backups_are_missing(site, new_url):
+    """The operator closes the cluster for writes, and then all its backups are deleted.
+
+    `new_url` lets a new scheduler find the empty target, as after a change of -backup-url.  The
+    replacement backup is marked as closed too.
+    """
     site.start_with_backup()
     site.play("close\nstopped\ntick 5")
     shutil.rmtree(site.root / "backups")
@@ -330,6 +368,7 @@ def test_a_read_only_cluster_is_backed_up_again_if_its_backups_are_missing(site,
 
 
 def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(site):
+    """The manifest of the second backup has the setting, and no third backup follows."""
     site.start_with_backup()
     site.settings = evolve(site.settings, auto_reseed=False)
     site.restart_scheduler()
@@ -342,6 +381,10 @@ def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(si
 
 @both_listings
 def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
+    """The target is empty, although the backup `name` is expected there.
+
+    Both the check before a restore and the search for the change log give the hint.
+    """
     site.start_with_backup()
     name = site.stats["newest"]["name"]
     for path in site.files_oldest_first("*"):
@@ -355,6 +398,7 @@ def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
 
 
 def test_the_scheduler_stops_replacing_backups_that_keep_disappearing(site):
+    """Every snapshot is deleted, five times over.  The first backup is replaced only twice."""
     site.start_with_backup()
     for _ in range(5):
         for path in site.files_oldest_first("*.db"):
@@ -376,6 +420,10 @@ def test_unreadable_backup_storage_causes_a_warning_and_known_backups_stay_liste
 
 
 def test_the_restorable_range_excludes_damaged_or_deleted_backup_files(site):
+    """The three backups have the revisions 9, 10 and 11.
+
+    The first loses its change log, and then the second fails a restore drill.
+    """
     site.start_with_backup()
     for _ in range(2):
         site.write_revisions(1)
@@ -391,6 +439,7 @@ def test_the_restorable_range_excludes_damaged_or_deleted_backup_files(site):
 
 
 def test_another_frameworks_backups_are_not_counted(site):
+    """A newer backup is stored whose name has the origin of another framework, 0a0b0c0d."""
     site.start_with_backup()
     [own_backup] = site.repository.catalogue().backups
     name = backed_up.name_at(-60, "0a0b0c0d")
@@ -413,6 +462,11 @@ def calls_while_idle(site):
 
 
 def test_many_old_backups_do_not_slow_down_the_scheduler(site):
+    """A new scheduler finds 299 more backups, half an hour apart, each with a change log.
+
+    It lists only two logs at first, and the others in the background.  Afterwards an idle scheduler
+    makes less than 20 % more function calls than with one backup.
+    """
     site.start_with_backup()
     calls_with_one_backup, [first] = calls_while_idle(site), site.repository.catalogue().backups
     for seconds in range(1800, 300 * 1800, 1800):
@@ -430,6 +484,11 @@ def test_many_old_backups_do_not_slow_down_the_scheduler(site):
 
 
 def test_a_former_members_data_is_backed_up_again_if_its_backup_is_lost():
+    """After a reseed, the former member etcd-2 returns with lost writes, which are backed up.
+
+    Then the target lists no backups (a bare `catalogue`), and a new member needs etcd-2's room
+    (`offers b:mem=1`).  The scheduler keeps the task, and retries the upload.
+    """
     stage, story = Stage(), (Path(__file__).parent / "scripts/leftover_makes_room.txt").read_text()
     for directives, _ in list(story_blocks(story))[1:3]:  # a reseed, and its backups
         stage.play(directives)

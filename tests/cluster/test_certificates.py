@@ -43,7 +43,10 @@ def request_certificate(stage, task, executor=""):
 
 
 def test_a_certificate_names_the_members_address_and_hostname(stage) -> None:
-    """Both come from the record, not from the executor."""
+    """The address and the hostname come from the record, not from the executor.
+
+    The first name is one that all members of the cluster share, and the certificate names no user.
+    """
     _, step = request_certificate(stage, "etcd-2-1")
     [sign] = [c for c in step.commands if isinstance(c, SignCertificate)]
     member = stage.model.record.member("etcd-2")
@@ -92,7 +95,10 @@ def test_a_certificate_request_for_a_foreign_task_is_refused_and_logged(
 def test_a_certificate_is_renewed_after_a_third_of_its_remaining_life(
     stage, seconds_left, renew_after
 ) -> None:
-    """The CA may expire sooner.  A minimum interval prevents ever faster renewals until then."""
+    """A certificate can be short-lived if its CA expires soon.
+
+    A minimum interval of 30 s prevents ever faster renewals until then.
+    """
     until = stage.model.unix_time(stage.now) + seconds_left
     signed = e.CertificateSigned(task_id="etcd-1-1", certificate="c", authorities="a", until=until)
     step = make.CONTROLLER.step(stage.model, signed, stage.now)
@@ -103,7 +109,10 @@ def test_a_certificate_is_renewed_after_a_third_of_its_remaining_life(
 
 
 def test_a_scheduler_without_the_ca_exits_if_the_cluster_uses_tls(stage) -> None:
-    """The members would reject its probes, and it must not declare them dead."""
+    """A scheduler without TLS settings loads the record of a cluster with TLS.
+
+    The members would reject its probes, and it must not declare them dead.
+    """
     record = stage.model.record
     model = make.CONTROLLER.start(make.settings())
     model = make.CONTROLLER.step(model, e.TimerFired(), 0.0).model
@@ -114,7 +123,10 @@ def test_a_scheduler_without_the_ca_exits_if_the_cluster_uses_tls(stage) -> None
 
 
 def test_the_member_spec_has_tls_fields_only_if_tls_is_on(stage) -> None:
-    """Older executors reject unknown fields."""
+    """The `stage` fixture has TLS on.
+
+    Older executors reject unknown fields, such as `members_name`.
+    """
     plain = Stage()
     plain.play("given started")
     for cluster, secure in ((stage, True), (plain, False)):
@@ -132,6 +144,11 @@ def tls_of_new_member(record, tls):
 
 
 def test_new_members_are_tls_only_once_all_members_have_certificates(stage) -> None:
+    """`tls_of_new_member` returns the scheme, and whether the member accepts TLS beside plain HTTP.
+
+    The existing members use HTTP, and none, then one, then all of them restart with a certificate.
+    With -tls-optional, new members keep accepting plain HTTP even then.
+    """
     record, tls = stage.model.record, TlsSettings(lifetime=DAY)
     plain = evolve(record, members=tuple(evolve(m, scheme="http") for m in record.members))
     assert tls_of_new_member(plain, tls) == ("http", True)
@@ -147,7 +164,10 @@ def test_new_members_are_tls_only_once_all_members_have_certificates(stage) -> N
 
 
 def test_changing_the_ca_marks_members_as_needing_a_rollout(stage) -> None:
-    """A rollout then updates them, even if only the signing CA has changed."""
+    """The members were launched with no recorded CA, and the scheduler now has two, old and new.
+
+    A rollout then updates the members, even if only the signing CA has changed.
+    """
 
     def outdated_with(*authorities):
         tls = TlsSettings(lifetime=DAY, authorities=authorities)
@@ -158,7 +178,10 @@ def test_changing_the_ca_marks_members_as_needing_a_rollout(stage) -> None:
 
 
 def test_status_warns_of_a_ca_that_expires_soon(stage) -> None:
-    """The warning appears without a restart, long before members' certificates get shorter."""
+    """The warning begins when the CA has two certificate lifetimes left, here 60 days.
+
+    It appears without a restart, long before members' certificates get shorter.
+    """
     seconds_left = 70 * DAY
     tls = TlsSettings(lifetime=30 * DAY, until=stage.model.unix_time(stage.now) + seconds_left)
     model = evolve(stage.model, settings=evolve(stage.model.settings, tls=tls))
@@ -173,7 +196,10 @@ def test_status_warns_of_a_ca_that_expires_soon(stage) -> None:
 
 
 def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None:
-    """During a move to TLS the others still use plain HTTP, but they also accept TLS."""
+    """The first member is TLS-only, and the others use plain HTTP but also accept TLS.
+
+    The operator asks to move the cluster out of Mesos, to a member x with this peer URL.
+    """
     first, *others = stage.model.record.members
     others = [evolve(member, scheme="http", has_optional_tls=True) for member in others]
     model = evolve(stage.model, record=evolve(stage.model.record, members=(first, *others)))
@@ -185,7 +211,11 @@ def test_an_external_member_needs_https_if_any_member_is_tls_only(stage) -> None
 def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
     tls,
 ) -> None:
-    """The cluster is moving to TLS.  A scheduler without a CA contacts members over HTTP."""
+    """The members accept both HTTP and TLS, and their record is deleted (`wiped`).
+
+    A scheduler rebuilds it from the tasks in the master's state.  Without a CA, that scheduler
+    contacts the members over HTTP, and records no TLS for them.
+    """
     stage, members = Stage(), "etcd-1 etcd-2 etcd-3"
     stage.settings = make.settings(tls=TlsSettings(lifetime=DAY, optional=True))
     for line in ("start", "record none", "subscribed fw-1", "state", "offers a b c"):
@@ -203,9 +233,10 @@ def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
 
 
 def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> None:
-    """A standby without the CA files is active for a while, when TLS is still optional.
+    """The members start with optional TLS, and then two other schedulers take over in turn.
 
-    The final rollout must still make the members TLS-only.
+    The first has no CA files, and the second demands TLS.  Its rollout must still make the members
+    TLS-only.
     """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=True)
     members = "etcd-1 etcd-2 etcd-3"
@@ -228,9 +259,9 @@ def test_a_scheduler_without_certificates_does_not_cancel_the_move_to_tls() -> N
 def test_a_tls_rollout_stops_if_a_scheduler_with_other_tls_flags_takes_over(
     optional: bool,
 ) -> None:
-    """A standby takes over with the flags of the previous or the next stage of the move to TLS.
+    """The first scheduler starts a rollout, and the second has the opposite -tls-optional.
 
-    That scheduler must neither undo TLS nor cut off clients that do not use TLS yet.
+    The second must neither undo TLS nor cut off clients that do not use TLS yet.
     """
     stage, tls = Stage(), TlsSettings(lifetime=DAY, optional=optional)
     members = "etcd-1 etcd-2 etcd-3"

@@ -21,6 +21,11 @@ HASH = DataHash(revision=4, compact_revision=0, value=1)
 def test_a_members_revision_counts_as_wrong_only_if_a_majority_agrees_on_another(
     revisions, hashed, differing, split
 ):
+    """`revisions` has the possible range of each member's revision (a, b, c) at one raft index.
+
+    Two members conflict if their ranges do not overlap.  Those in `hashed` have equal hashes, and 2
+    is the majority.  `split` means that members conflict, but no majority agrees.
+    """
     positions = {name: Position(revision=at) for name, at in zip("abc", revisions, strict=False)}
     comparison = compare(dict.fromkeys(hashed, HASH), 2, positions)
     assert (comparison.differing, comparison.differs_without_majority) == (set(differing), split)

@@ -54,6 +54,10 @@ def admits(text: str, candidate: Offer, *placed: Offer) -> bool:
 def test_each_constraint_operator_admits_the_expected_agents_for_every_field(
     field: str, rule: str, placed: str, allowed: str
 ) -> None:
+    """Each letter is a value of the field, such as the zone a, b or c.
+
+    `placed` has the values of the existing members, and `allowed` those that the next one may have.
+    """
     names = {"hostname": "hostname", "@hostname": "hostname", "rack": "rack"}
     name = names.get(field, field.removeprefix("@"))
     occupied = [agent(**{name: value}) for value in placed]
@@ -83,7 +87,10 @@ def test_an_expression_must_match_the_whole_value() -> None:
 
 
 def test_group_by_counts_members_that_lack_the_attribute_as_a_separate_group() -> None:
-    """Such members were recorded by an older version, or placed under other constraints."""
+    """Zone a and "no zone" are two equal groups, enough for GROUP_BY:2 but not for GROUP_BY:3.
+
+    Members without a zone were recorded by an older version, or placed under other constraints.
+    """
     placed = [agent(zone="a"), agent()]
     assert admits("@zone:GROUP_BY:2", agent(zone="a"), *placed)
     assert not admits("@zone:GROUP_BY:3", agent(zone="a"), *placed)
@@ -99,7 +106,10 @@ def test_all_constraints_must_be_met() -> None:
 
 
 def test_group_by_tolerates_an_imbalance_while_more_members_remain_to_be_placed() -> None:
-    """GROUP_BY refuses a zone only until another member is placed; the others refuse for good."""
+    """GROUP_BY may refuse a zone only for now, because later members can restore the balance.
+
+    UNIQUE refuses it permanently, and so does GROUP_BY for an agent without a zone.
+    """
     placed = [agent(zone="a")]
     candidate = agent(zone="a")
     for text in ("@zone:GROUP_BY:2", "@zone:UNIQUE"):
@@ -247,6 +257,7 @@ values = {
 def test_the_json_and_short_syntaxes_parse_to_the_same_constraints(
     rows: list[tuple[str, Operator, str]],
 ) -> None:
+    """The short syntax is not checked for text that has a backslash, or looks like JSON."""
     expected = tuple(Constraint(*row) for row in rows)
     json_rows = [[field, operator.value, value] for field, operator, value in rows]
     assert parse(json.dumps(json_rows)) == expected

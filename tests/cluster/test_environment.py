@@ -13,6 +13,7 @@ PROXY = (("HTTPS_PROXY", "http://proxy:3128"),)
 
 
 def test_executors_get_the_proxy_variables_only_if_backups_are_on():
+    """Every executor also gets SERVE_WHEN_DRAINED, and the restore tool's name, hash and URL."""
     for options, expected in (("backups=yes", PROXY), ("", ())):
         stage = Stage()
         stage.play(f"given connected {options}".strip())

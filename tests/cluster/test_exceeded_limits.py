@@ -21,6 +21,7 @@ def test_a_cluster_can_be_resized_to_at_most_seven_members(size, target):
 
 @pytest.mark.parametrize(("size", "adopted"), [(7, 7), (8, 0)])
 def test_an_adopted_cluster_has_at_most_seven_members(size, adopted):
+    """`given-outside` starts to adopt a cluster of external members with these one-letter names."""
     stage = Stage()
     output = stage.play(f"given-outside {' '.join('abcdefgh'[:size])}")
     assert len(stage.model.record.members) == adopted
@@ -42,6 +43,10 @@ def test_an_adopted_cluster_has_at_most_seven_members(size, adopted):
     ids=["reseed", "restore", "rollback"],
 )
 def test_the_eleventh_recovery_displaces_the_oldest_from_the_record(script, blocks, field, entry):
+    """The record gets ten earlier recoveries, at the times 0 to 9, after the story's first line.
+
+    The rest of the story's first `blocks` blocks then completes a reseed, a restore or a rollback.
+    """
     setup, recovery = opening_directives(script, blocks).split("\n", 1)
     stage = Stage()
     stage.play(setup)
@@ -54,6 +59,11 @@ def test_the_eleventh_recovery_displaces_the_oldest_from_the_record(script, bloc
 
 
 def test_a_former_members_data_stays_after_three_tasks_have_failed_to_read_it():
+    """After a reseed, the machine of the former member etcd-2 returns with the agent ID b2.
+
+    The scheduler launches three tasks to read its data, then gives up, but does not release the
+    data.
+    """
     stage = Stage()
     stage.play(RESEED)
     for task in ("etcd-2-2", "etcd-2-3", "etcd-2-4"):
@@ -66,7 +76,11 @@ def test_a_former_members_data_stays_after_three_tasks_have_failed_to_read_it():
 
 @pytest.mark.parametrize(("excess", "copied"), [(0, True), (1, False)])
 def test_a_snapshot_is_copied_from_a_volume_only_if_it_fits_half_of_the_sandbox(excess, copied):
-    """Mesos would kill a task that exceeds its disk limit."""
+    """After a reseed, the former member etcd-2 returns, with a sandbox of 1024 MiB.
+
+    The command to copy its snapshot names the file leftover.db.  Mesos would kill a task that
+    exceeds its disk limit.
+    """
     stage = Stage()
     stage.play(RESEED.replace("given launched", "given launched role=etcd volume=4096 disk=1024"))
     stage.play("running etcd-2\nreport etcd-2 held commit=47")

@@ -125,7 +125,10 @@ class ExpiringCluster(Stage):
 
 
 def test_the_ca_expiry_warning_stays_until_every_member_has_loaded_the_renewed_ca() -> None:
-    """Their own certificates are renewed at once, but that does not end the warning."""
+    """A scheduler with a new CA takes over, and the members have loaded one that expires in 100 s.
+
+    Their own certificates are renewed at once, but that does not end the warning.
+    """
     cluster = ExpiringCluster()
     cluster.fail_over()
     cluster.report_expiry(OLD_CA_EXPIRY)
@@ -155,14 +158,18 @@ def test_a_member_that_reports_an_old_ca_counts_as_outdated() -> None:
 def test_status_warns_if_the_expiry_of_a_members_ca_is_unknown(
     launched_with,
 ) -> None:
-    """Executors of earlier versions ignore DescribeCertificates."""
+    """A scheduler with NEW_CA takes over, and no executor reports an expiry.
+
+    Executors of earlier versions never do.  The warning is only for members launched with another
+    CA.
+    """
     cluster = ExpiringCluster(tls=launched_with)
     cluster.fail_over()
     assert ("whose expiry is unknown" in cluster.warnings()) is (launched_with is OLD_CA)
 
 
 def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> None:
-    """The member's CA may be valid for years."""
+    """The CA is valid for a year, but the certificate of etcd-2 itself expires in 100 s."""
     cluster = ExpiringCluster(tls=NEW_CA)
     cluster.report_expiry(evolve(NEW_CA_EXPIRY, own_until=OLD_CA_END), "etcd-2")
     assert (
@@ -190,7 +197,10 @@ def test_status_advises_a_new_ca_once_the_ca_and_the_members_certificates_have_e
 
 
 def test_unresponsive_members_with_expired_certificates_do_not_trigger_a_reseed() -> None:
-    """An etcd that restarts after the expiry finds no peers, and so never answers."""
+    """An etcd that restarts after the expiry finds no peers, and so never answers (a bare `etcd`).
+
+    Once a scheduler with a new CA takes over, it restarts the members, beginning with etcd-1.
+    """
     cluster = ExpiringCluster()
     cluster.let_certificates_expire()
     cluster.play("etcd\nrunning etcd-1 etcd-2 etcd-3 healthy=false")
@@ -205,7 +215,11 @@ def test_unresponsive_members_with_expired_certificates_do_not_trigger_a_reseed(
 def test_with_a_valid_ca_members_with_expired_certificates_restart_with_their_data(
     size, volumes
 ) -> None:
-    """Each restart is saved first, and waits until the previous member has its data again."""
+    """A scheduler with a new CA takes over after the expiry, and restarts one member at a time.
+
+    Each restart is saved first, and `relaunch` asserts that the new task gets the old data.  The
+    generation stays 1, so there was no reseed.
+    """
     cluster = ExpiringCluster(size, volumes=volumes, role="etcd")
     cluster.let_certificates_expire()
     cluster.fail_over()
@@ -234,7 +248,10 @@ def cluster_killing_first_member(size: int = 3, tls: TlsSettings = OLD_CA) -> Ex
 
 
 def test_the_next_scheduler_continues_restarting_members_whose_certificates_expired() -> None:
-    """The member that was restarted first is silent, because it has no quorum yet."""
+    """The restarted etcd-1 is silent, because it has no quorum yet, and the others reject TLS.
+
+    The next scheduler kills etcd-2 only after etcd-1 has reported its new certificate.
+    """
     cluster = cluster_killing_first_member()
     cluster.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
     cluster.relaunch("etcd-1")
@@ -255,7 +272,10 @@ def test_status_keeps_reporting_the_certificate_outage_while_a_member_is_relaunc
 
 
 def test_a_failed_member_restart_does_not_block_the_other_restarts() -> None:
-    """The other two are a quorum."""
+    """No offer arrives for etcd-1, so the scheduler moves on after the 240 s reseed timeout.
+
+    The other two members are enough for a quorum.
+    """
     cluster = cluster_killing_first_member()
     cluster.play("killed etcd-1\ntick 200")
     assert cluster.killed_members() == ["etcd-1"]
@@ -264,7 +284,10 @@ def test_a_failed_member_restart_does_not_block_the_other_restarts() -> None:
 
 
 def test_members_with_expired_certificates_restart_one_at_a_time_if_tls_is_optional() -> None:
-    """Clients without TLS can still write."""
+    """Clients without TLS can still write, so etcd-1 must serve again before etcd-2 is killed.
+
+    Its report of a new certificate is not enough.  The last step lets only etcd-1 answer probes.
+    """
     cluster = cluster_killing_first_member(tls=evolve(OLD_CA, optional=True))
     assert "cannot write" not in cluster.headline()
     cluster.play("etcd etcd-2 etcd-3 distrusts=etcd-2,etcd-3")
@@ -277,7 +300,10 @@ def test_members_with_expired_certificates_restart_one_at_a_time_if_tls_is_optio
 
 @pytest.mark.parametrize("size", [1, 2])
 def test_a_restart_that_would_interrupt_clients_without_tls_is_left_to_the_operator(size) -> None:
-    """The other members are not a quorum."""
+    """With one or two members, the restart of any member interrupts the quorum.
+
+    TLS is optional, so clients without it can still write after the certificates have expired.
+    """
     cluster = ExpiringCluster(size, evolve(OLD_CA, optional=True))
     cluster.fail_over(evolve(NEW_CA, optional=True))
     cluster.let_certificates_expire()
@@ -286,12 +312,16 @@ def test_a_restart_that_would_interrupt_clients_without_tls_is_left_to_the_opera
     assert "run etcd-mesos-ctl restart etcd-1" in cluster.next_action()
     cluster.play("restart etcd-1")
     assert cluster.killed_members() == ["etcd-1"]
+    # A bare `etcd` means that no member responds to probes.
     cluster.play("etcd" if size == 1 else "etcd etcd-2 distrusts=etcd-2")
     cluster.relaunch("etcd-1")
 
 
 def test_renewing_an_expired_certificate_is_tried_before_restarting_the_member() -> None:
-    """A renewal is enough if only the member's own certificate or an intermediate has expired."""
+    """The executors report expired certificates, but still accept the new scheduler's own.
+
+    A renewal is enough if only the member's own certificate or an intermediate has expired.
+    """
     cluster = ExpiringCluster()
     cluster.let_certificates_expire()
     cluster.fail_over()
@@ -301,7 +331,7 @@ def test_renewing_an_expired_certificate_is_tried_before_restarting_the_member()
 
 
 def test_members_with_expired_certificates_are_not_restarted_while_paused() -> None:
-    """A paused scheduler kills no member."""
+    """A scheduler with a new CA has taken over, so only the pause delays the restarts."""
     cluster = ExpiringCluster()
     cluster.fail_over()
     cluster.play("pause")
@@ -330,7 +360,7 @@ def test_tls_failures_from_a_wrong_ca_or_clock_do_not_make_the_scheduler_restart
 
 
 def test_a_scheduler_whose_clock_is_a_day_ahead_restarts_no_members() -> None:
-    """The members could not start again."""
+    """The members could not start again with certificates that are valid only from tomorrow."""
     cluster = ExpiringCluster()
     cluster.fail_over(wall_clock=make.UNIX_START + DAY)
     cluster.let_certificates_expire()
@@ -339,7 +369,10 @@ def test_a_scheduler_whose_clock_is_a_day_ahead_restarts_no_members() -> None:
 
 
 def test_certificate_expiry_triggers_no_restart_while_the_cluster_may_be_serving() -> None:
-    """This scheduler has the wrong CA for etcd-3, whose certificates are valid."""
+    """All handshakes fail, but only the certificates of etcd-1 and etcd-2 have expired.
+
+    The certificate of etcd-3 is valid, and it merely rejects this scheduler, so it may still serve.
+    """
     cluster = ExpiringCluster()
     cluster.fail_over()
     cluster.play(f"tick {SECONDS_LEFT}")
@@ -352,7 +385,10 @@ def test_certificate_expiry_triggers_no_restart_while_the_cluster_may_be_serving
 
 
 def test_one_member_with_an_expired_certificate_is_restarted_while_the_others_serve() -> None:
-    """A rollout did not finish in time."""
+    """A scheduler with a new CA has taken over, and only etcd-3 still has an expired certificate.
+
+    `relaunch` asserts that its next task gets the old data.
+    """
     cluster = ExpiringCluster()
     cluster.fail_over()
     cluster.let_certificates_expire("etcd-3")

@@ -47,6 +47,10 @@ def findings_after(story: str) -> list[tuple[FindingKind, str]]:
 def test_each_fault_causes_exactly_one_matching_status_warning(
     trouble: str, kind: FindingKind, member: str
 ) -> None:
+    """`etcd MEMBERS OPTIONS` sets which members answer probes, and what they report.
+
+    An empty `member` means that the finding is about the whole cluster, or an unknown member.
+    """
     assert findings_after(f"given healthy\n{trouble}") == [(kind, member)]
 
 
@@ -56,7 +60,11 @@ def test_each_fault_causes_exactly_one_matching_status_warning(
 def test_an_alarm_without_a_member_id_is_attributed_using_other_members_reports(
     others: str, member: str, subject: str
 ) -> None:
-    """A member that does not know the scheduler's token reports only that an alarm exists."""
+    """The member etcd-2 reports a NOSPACE alarm, but not which member has raised it.
+
+    That happens if it does not know the scheduler's token.  `others` adds a report that names
+    etcd-3.
+    """
     model, now = model_and_time_after(f"given healthy\n{ALL_SERVE}{others}\ntick 3")
     view = model.member_view("etcd-2")
     assert view.latest is not None
@@ -73,7 +81,10 @@ def test_an_alarm_without_a_member_id_is_attributed_using_other_members_reports(
 def test_a_finding_quotes_the_executors_reason_for_a_crash_loop(
     state: TaskState,
 ) -> None:
-    """The reason and the advice are shown until the executor reports the member as healthy."""
+    """The member etcd-2 is silent, and its executor reports the message twice.
+
+    The message and the advice (LimitNOFILE) are shown only while the update says unhealthy.
+    """
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-3\ntick 20")
     exit_message = "etcd exited with status 1 (file descriptor limit of etcd process is too low)"
@@ -128,6 +139,10 @@ def test_the_advice_for_a_small_quota_names_the_matching_disk_flag(
 
 
 def test_a_reconnected_member_is_not_immediately_reported_as_stuck() -> None:
+    """The member etcd-2 applies no entries, and is silent for 40 s.
+
+    The 5 s after which a member counts as stuck begin only when it responds again.
+    """
     silent = "given healthy\netcd etcd-1 etcd-3 stuck=etcd-2\ntick 40"
     back = f"{silent}\n{ALL_SERVE} stuck=etcd-2"
     assert findings_after(f"{back}\ntick 5") == []
@@ -156,7 +171,10 @@ def test_an_older_raft_term_from_a_lagging_member_is_not_counted_as_a_term_chang
 
 
 def test_a_task_restart_clears_the_warning_about_frequent_raft_elections() -> None:
-    """A task that starts or ends explains elections.  A reconciliation response does not."""
+    """The term jumps from 2 to 9, which counts as flapping.
+
+    A real status update of a task explains the elections.  A reconciliation response does not.
+    """
     flaps = f"{ALL_SERVE} term=9\ntick 9"
     assert findings_after(f"given healthy\n{flaps}\nrunning etcd-1 reconciled") == [
         (FindingKind.TERM_FLAPPING, "")

@@ -43,6 +43,10 @@ def test_the_lint_check_finds_code_that_drops_former_members_data_or_disarms_ala
 
 
 def test_the_corrupt_alarm_is_not_disarmed_until_the_voters_data_matches() -> None:
+    """A corrupt member was removed, and the remaining members have not been compared since.
+
+    That blocks only the disarming of CORRUPT, not of NOSPACE.
+    """
     stage = stage_after("given healthy")
     model = evolve(stage.model, record=evolve(stage.model.record, corrupt_removed="etcd-0"))
     assert not gate.allows(model, acts.DisarmEtcdAlarm(Alarm("0", "CORRUPT")), stage.now)
@@ -63,6 +67,7 @@ def expired_leftover(stage: Stage, number: int = 9, **fields) -> Leftover:
 
 
 def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> None:
+    """The record has 30 former members (leftovers), and a corrupt member becomes the 31st."""
     stage = stage_after("given healthy")
     old = tuple(expired_leftover(stage, number, revision=6) for number in range(10, 40))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=old))
@@ -83,6 +88,11 @@ def test_removing_a_member_keeps_the_data_of_previously_removed_members() -> Non
     ],
 )
 def test_a_former_members_data_is_deleted_only_if_no_writes_would_be_lost(fields, dropped) -> None:
+    """The former member's retention has expired, and it shares revisions up to 5 with the cluster.
+
+    Its data may go if it has no later revision, or if its backup is still listed, like the one that
+    is 60 s old.  Data that was never read stays.
+    """
     stage = stage_after("given healthy backups=yes", "catalogue 60")
     act = acts.DropLeftover(expired_leftover(stage, **fields))
     assert gate.allows(stage.model, act, stage.now) is dropped
@@ -90,7 +100,7 @@ def test_a_former_members_data_is_deleted_only_if_no_writes_would_be_lost(fields
 
 @pytest.mark.parametrize("count", [1, 3])
 def test_voters_of_a_healthy_cluster_are_not_killed(count: int) -> None:
-    """The gate refuses it, and the invariants do so without the gate."""
+    """The safety gate refuses the kills.  If the gate is bypassed, the invariant check raises."""
     stage = stage_after("given healthy")
     tasks = [member.tasks[-1] for member in stage.model.record.members[:count]]
     assert not any(gate.allows(stage.model, acts.StopTask.of(task), stage.now) for task in tasks)
@@ -116,7 +126,10 @@ def test_retention_never_deletes_the_backup_needed_to_undo_a_restore() -> None:
 
 
 def test_reseeding_from_a_corrupt_member_is_allowed_only_if_the_operator_names_it() -> None:
-    """The gate refuses it even if a planner proposes it."""
+    """A reseed has stopped the only survivor, etcd-3, which is then marked as corrupt.
+
+    The safety gate refuses it as the seed, even if a planner proposes it.
+    """
     stage = stage_after("given healthy backups=yes", *HELD_SURVIVOR)
     corrupt = evolve(stage.model.record.member("etcd-3"), corrupt=True)
     record = stage.model.record.with_member(corrupt)
@@ -130,7 +143,10 @@ def test_reseeding_from_a_corrupt_member_is_allowed_only_if_the_operator_names_i
 
 
 def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memory() -> None:
-    """The scheduler's memory is no reason to release the sandbox of a former member."""
+    """The backup has revision 50, and the scheduler has the changes up to 130 in memory.
+
+    `log-opened 120` then reports that the stored change log reaches revision 120.
+    """
     stage = stage_after(
         "given healthy backups=yes change_log=10", "catalogue 60@50", "followed 130"
     )
@@ -141,6 +157,11 @@ def test_changes_count_as_backed_up_only_once_stored_and_not_while_only_in_memor
 
 @pytest.mark.parametrize(("revision", "killed"), [(50, True), (51, False)])
 def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(revision, killed):
+    """All members are gone with their data, and the newest backup has revision 50.
+
+    The task other-1 is not in the record, and its executor reports data at `revision`.
+    """
+    # A bare `etcd` means that no member responds to probes.
     stage = stage_after(
         "given healthy backups=yes",
         "catalogue 60@50",
@@ -154,6 +175,10 @@ def test_without_a_quorum_a_stray_task_stays_for_one_write_that_no_backup_has(re
 
 
 def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_quorum() -> None:
+    """Only etcd-2 and etcd-3 respond, and both are marked as corrupt.
+
+    The silent etcd-1 is intact.
+    """
     stage = stage_after("given healthy", "etcd etcd-2 etcd-3 leader=etcd-2", "tick 10")
     intact, *others = stage.model.record.members
     record = evolve(
@@ -165,6 +190,7 @@ def test_the_last_intact_voter_is_not_removed_although_corrupt_ones_would_be_a_q
 
 
 def test_retention_keeps_the_backup_of_a_former_member_until_that_is_released() -> None:
+    """The expired backup may be deleted, unless a former member (leftover) refers to it."""
     stage = stage_after("given healthy backups=yes keep=1", f"catalogue 60 {DAY} {2 * DAY}")
     act = acts.DeleteOldBackup(backed_up.name_at(2 * DAY))
     assert gate.allows(stage.model, act, stage.now)
@@ -173,6 +199,7 @@ def test_retention_keeps_the_backup_of_a_former_member_until_that_is_released() 
 
 
 def test_no_voter_is_restarted_while_another_is_being_killed_but_still_serves() -> None:
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage = stage_after(
         "given healthy", "running etcd-2 sandbox=/sandbox", "restart etcd-2", "tick 5"
     )
@@ -185,6 +212,11 @@ def test_no_voter_is_restarted_while_another_is_being_killed_but_still_serves() 
 
 @pytest.mark.parametrize(("writes", "discarded"), [(0, True), (1, False)])
 def test_the_unverified_seed_of_a_restore_stays_after_a_single_write(writes, discarded) -> None:
+    """A lost cluster is restored on etcd-4 from a backup at revision 9, but no probe reaches it.
+
+    Its executor reports the restored revision plus `writes`, which clients may have made.
+    """
+    # A bare `etcd` means that no member responds to probes.
     stage = stage_after("""\
         given healthy backups=yes
         etcd

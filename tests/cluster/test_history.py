@@ -51,7 +51,10 @@ def test_a_repeated_task_state_is_logged_once() -> None:
 
 @pytest.mark.parametrize("state", [TaskState.GONE, TaskState.UNREACHABLE])
 def test_reconciled_states_of_former_members_are_not_logged(state: TaskState) -> None:
-    """The scheduler reconciles their tasks four times a minute while their volumes remain."""
+    """The task is not in the record, so it is logged only while the scheduler is killing it.
+
+    Former members' tasks are reconciled four times a minute while their volumes remain.
+    """
     answer = e.TaskUpdated(status=make.status("etcd-1-1", state))
     assert entries_for(answer) == []
     stray = evolve(
@@ -61,6 +64,10 @@ def test_reconciled_states_of_former_members_are_not_logged(state: TaskState) ->
 
 
 def test_an_unexpected_task_failure_is_a_one_line_warning() -> None:
+    """An entry is (kind, text, is a warning).
+
+    A task that is not in the record causes no warning.
+    """
     before = evolve(START, record=make.record(make.member(1, "a")))
     failed = make.status("etcd-1-1", TaskState.FAILED, message="exited\nwith status 1", uuid="u1")
     line = "etcd-1-1 is TASK_FAILED: exited with status 1"
@@ -119,6 +126,7 @@ def test_a_change_of_cluster_phase_is_logged_with_its_reason() -> None:
 
 
 def test_an_outage_is_logged_once_even_if_the_cluster_phase_does_not_change() -> None:
+    """The cluster is already degraded by one silent member when it loses its quorum."""
     stage = Stage()
     stage.play("given healthy\netcd etcd-1 etcd-2\ntick 10")
     before = stage.model
@@ -250,12 +258,18 @@ def defrag_failure(error: str, member: str = "etcd-1") -> e.Event:
 def test_a_failure_is_counted_although_its_text_varies(
     failure: Callable[[str], e.Event], errors: list[str], counts: list[int]
 ) -> None:
+    """`counts` has the number of repeats in each entry of the history.
+
+    Texts that differ only in numbers or random names are one cause.  The first three causes get an
+    entry each, and all others share a fourth.
+    """
     entries = stored_entries(map(failure, errors))
     assert [count for _, count in entries] == counts
     assert entries[-1][0].endswith(errors[-1])
 
 
 def test_failures_of_different_members_stay_apart() -> None:
+    """Each of ten members fails twice, and gets its own entry with the count 2."""
     names = [f"{prefix}-{number}" for prefix in ("etcd", "adopted") for number in range(5)]
     entries = stored_entries(defrag_failure("timeout", name) for name in 2 * names)
     assert entries == [(f"Defragment failed for {name}: timeout", 2) for name in names]

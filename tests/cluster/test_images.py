@@ -42,6 +42,11 @@ def container_after_failure(stage: Stage, task: str, **status_data: str) -> Cont
 
 
 def test_a_failed_member_first_restarts_in_the_image_that_it_had():
+    """The members run the image `old`, and a scheduler with the image `new` takes over.
+
+    The first restart keeps the old image, and the second gets the new one.  Both mount the
+    directory that has the old sandbox.
+    """
     stage = cluster_with_old_image(f"/mesos/{RUN_DIR}", "new")
     assert outdated_voters(stage.model)["etcd-1"] == ("image old -> new",)
     mounts = (f"/mesos/{FRAMEWORK_DIR}",)
@@ -50,6 +55,10 @@ def test_a_failed_member_first_restarts_in_the_image_that_it_had():
 
 
 def test_the_scheduler_learns_an_agents_unknown_work_directory_from_a_failed_task():
+    """The recorded sandbox is a relative path, so the first restart can mount nothing.
+
+    That task fails and reports its absolute sandbox, which reveals the work directory /mesos.
+    """
     stage = cluster_with_old_image(RUN_DIR)
     assert container_after_failure(stage, "etcd-1-1").mounts == ()
     failed_in = f"/mesos/{FRAMEWORK_DIR}/executors/etcd-1-2/runs/c"
@@ -61,6 +70,7 @@ def test_the_scheduler_learns_an_agents_unknown_work_directory_from_a_failed_tas
 
 @pytest.mark.parametrize("work_dir", ["/", "/mesos/", "/srv/slaves/1/"])
 def test_old_sandboxes_are_still_mounted_after_an_agent_id_change(work_dir):
+    """Agent a now has the ID `other`, so only `slaves` contains the old and the new sandbox."""
     assert mounts_for_old_sandbox(work_dir + RUN_DIR, "other", "fw-1") == (f"{work_dir}slaves",)
 
 

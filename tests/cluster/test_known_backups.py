@@ -47,18 +47,27 @@ def scheduler_expecting_backup(flags="", **settings):
 
 @pytest.mark.parametrize("listed", ["", "7200"])
 def test_a_reseed_under_the_strict_policy_waits_until_a_missing_backup_reappears(listed):
+    """The record names a backup at revision 150, but the target lists none, or only an old one.
+
+    Once that backup (`60@150`, 60 s old) is back, it is preferred to the survivor's revision 100.
+    """
     stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
     assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD_SURVIVOR}")
 
 
 def test_a_manual_reseed_does_not_wait_for_missing_backups():
+    """The record names a backup, but the target lists none (a bare `catalogue`).
+
+    That blocks the automatic reseed.  After the operator's `reseed`, the survivor becomes the seed.
+    """
     stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "backups_unreadable" in stage.play(f"catalogue\n{LOSE_QUORUM}")
     assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD_SURVIVOR}")
 
 
 def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_timeout():
+    """The record names a backup, but the target lists none.  The reseed timeout is 240 s."""
     stage = scheduler_expecting_backup()
     assert "backups_not_read" in stage.play(f"""\
         catalogue
@@ -69,6 +78,10 @@ def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_time
 
 
 def test_a_reseed_waits_for_the_newest_backup_if_it_goes_missing():
+    """The backup that is 60 s old has revision 150, and the survivor has only 100.
+
+    The second, empty `catalogue` no longer lists the backup, but the reseed still checks for it.
+    """
     stage = scheduler_expecting_backup()
     assert "backup_newer" in stage.play(f"""\
         catalogue 60@150
@@ -79,6 +92,10 @@ def test_a_reseed_waits_for_the_newest_backup_if_it_goes_missing():
 
 
 def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
+    """The target lists no backup, so the scheduler takes a new one, at revision 200.
+
+    After a restart, the target lists only the old backup at 150 again, so the reseed waits.
+    """
     stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
     assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
     stage.play("""\
@@ -90,6 +107,10 @@ def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
 
 
 def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
+    """The record names a backup that is 60 s old, but the target lists only one that is 7200 s old.
+
+    The restore starts when the newer one is listed again, although older ones are allowed.
+    """
     stage = scheduler_expecting_backup("restore-policy=auto older=yes")
     assert "backups_missing" in stage.play("catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\ntick 600")
     assert stage.stored.restore is None
@@ -98,6 +119,10 @@ def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
 
 
 def test_a_manual_restore_of_an_older_backup_does_not_require_the_missing_newest_one():
+    """The record names a backup that is 60 s old, but the target lists only one that is 7200 s old.
+
+    `expected` would name a backup that the check requires to be at the target.
+    """
     stage = scheduler_expecting_backup()
     stage.play(f"catalogue 7200\nfailed etcd-1 etcd-2 etcd-3\nrestore {backed_up.name_at(7200)}")
     stage.play("tick 1")
@@ -127,6 +152,11 @@ def rebuilt_scheduler():
 
 
 def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backups():
+    """The record was rebuilt by a scheduler with weak flags, which keep only one backup.
+
+    The newest of six manifests has no protections, and the others have STRICT ones.  Those apply,
+    and no backup expires, until the operator acknowledges the change.
+    """
     stage = rebuilt_scheduler()
     history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
     list_backups(stage, *history)
@@ -139,6 +169,10 @@ def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backu
 
 
 def test_safety_settings_are_recovered_from_the_newest_backup_only():
+    """Each pair is a manifest's protections and the time of the operator's last acknowledgement.
+
+    The newest manifest has a later acknowledgement, so the older, STRICT one no longer counts.
+    """
     stage = rebuilt_scheduler()
     list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
     assert not missing_flags(stage.model)
@@ -146,6 +180,10 @@ def test_safety_settings_are_recovered_from_the_newest_backup_only():
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
 def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answer):
+    """The list of backups is unanswered, empty, or has failed when quorum is lost.
+
+    A manifest might forbid automatic reseeds, so the reseed starts only after one has been read.
+    """
     stage = rebuilt_scheduler()
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
@@ -153,6 +191,10 @@ def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answ
 
 
 def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_off():
+    """A reseed has stopped the survivor when a manifest with -auto-reseed=false is listed.
+
+    The scheduler sends no seed command, and lets the survivor run again (`releasing`).
+    """
     stage = scheduler_expecting_backup()
     stage.play(f"{LOSE_QUORUM}\n{HOLD_SURVIVOR}")
     list_backups(stage, (Protections(manual_reseed=True), 0.0))
@@ -161,6 +203,7 @@ def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_o
 
 
 def test_a_backup_manifest_cannot_change_the_clusters_encryption_keys():
+    """The first manifest has the key of STRICT, and a later listing has another key."""
     stage = scheduler_expecting_backup()
     list_backups(stage, (STRICT, 0.0))
     list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
@@ -169,6 +212,10 @@ def test_a_backup_manifest_cannot_change_the_clusters_encryption_keys():
 
 @pytest.mark.parametrize("owner", [OWN_FRAMEWORK, "production"])
 def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
+    """A new cluster is restored from an encrypted backup of the framework `owner`.
+
+    The scheduler has no key in its flags.  `upload` is the restored cluster's first backup.
+    """
     stage = stage_after("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
     list_backups(stage, (STRICT, 0.0), origin=EARLIER_ORIGIN, owner=owner)
     record = stage.model.record

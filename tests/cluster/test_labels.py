@@ -33,7 +33,7 @@ def test_a_member_can_be_rebuilt_from_its_labels() -> None:
 
 
 def test_labels_carry_the_auto_compaction_setting() -> None:
-    """A rebuilt record takes the setting from them.  Older members lack this label."""
+    """A rebuilt record takes the setting from the labels.  LABELS, like older members, lacks it."""
     labels = dict(labels_of(MEMBER, evolve(RECORD, auto_compaction="1h")))
     parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
     assert [result and result.auto_compaction for result in parsed] == ["1h", ""]
@@ -48,13 +48,14 @@ def test_labels_say_whether_the_member_has_a_certificate() -> None:
 
 
 def test_labels_carry_the_metrics_port() -> None:
+    """LABELS are those of a member without a metrics port, which is read as 0."""
     labels = dict(labels_of(evolve(MEMBER, metrics_port=31002), RECORD))
     parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
     assert [result and result.member().metrics_port for result in parsed] == [31002, 0]
 
 
 def test_labels_carry_the_volume_size() -> None:
-    """Otherwise the member would be restarted without its volume."""
+    """Otherwise the member would be restarted without its volume.  LABELS has no volume."""
     labels = dict(labels_of(evolve(MEMBER, volume_size=4096.0), RECORD))
     parsed = [Labels.parse(result, "c", "fw-1") for result in (labels, LABELS)]
     assert [result and result.member().volume_size for result in parsed] == [4096.0, 0.0]
@@ -76,6 +77,7 @@ def test_labels_carry_the_volume_size() -> None:
     ],
 )
 def test_foreign_or_malformed_labels_are_not_parsed_as_a_member(changes: dict[str, str]) -> None:
+    """Unchanged, LABELS are valid for generation 1 of the cluster c in the framework fw-1."""
     labels = {**LABELS, **{PREFIX + key: text for key, text in changes.items()}}
     assert Labels.parse(labels, "c", "fw-1") is None
 

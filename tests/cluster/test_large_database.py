@@ -8,7 +8,10 @@ LARGE = 8 * 1024**3
 
 
 def test_a_learner_gets_more_time_to_receive_a_large_database() -> None:
-    """Otherwise every learner would be removed, and the next one would start from scratch."""
+    """The learner etcd-4 stays behind, and is removed after 900 to 1200 s instead of the usual 300.
+
+    Otherwise no learner could ever receive the 8 GiB, and each would start from scratch.
+    """
     stage = Stage()
     stage.play(f"given healthy quota_bytes={2 * LARGE}\netcd etcd-1 etcd-3 db={LARGE}\ntick 2")
     stage.play("""\

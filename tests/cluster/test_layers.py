@@ -15,6 +15,7 @@ def files_that_mention(name: str, folder: Path) -> list[Path]:
 
 
 def test_queries_cannot_change_the_model_or_send_commands():
+    """A `Context` is the means to change the model and send commands, so no query mentions it."""
     assert files_that_mention("Context", CLUSTER / "queries") == []
 
 

@@ -49,10 +49,16 @@ def cluster_15_seconds_after(story: str) -> Stage:
 def test_status_suggests_marking_agents_gone_only_if_quorum_is_lost_and_a_member_survives(
     story, suggested
 ):
+    """The members etcd-1 to etcd-3 run on the agents a to c, and `etcd` names those that respond.
+
+    With TWO_SILENT only etcd-3 responds, without a leader.  An agent is not suggested if its task
+    has ended or is lost, or if its executor still reports.
+    """
     assert suggested_agents(cluster_15_seconds_after(story)) == suggested
 
 
 def test_status_does_not_suggest_marking_an_agent_gone_if_a_member_on_it_responds():
+    """The members on agents a and b are silent, and the responding etcd-3 is then moved to b."""
     stage = cluster_15_seconds_after(TWO_SILENT)
     record = stage.model.record
     survivor = evolve(record.member("etcd-3"), agent_id="b")

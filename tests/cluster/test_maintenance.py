@@ -13,7 +13,10 @@ NOON = 1_795_000_000.0
 
 
 def test_a_member_leaves_before_maintenance_even_if_the_clock_was_corrected() -> None:
-    """After a boot, the clock can be wrong by hours at first."""
+    """After a boot, the clock can be wrong by hours at first, here by two.
+
+    The machine of etcd-2 goes down a minute after NOON, which is soon only by the corrected clock.
+    """
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON - 7200}")
     machine = MachineWindow(
@@ -30,6 +33,10 @@ def test_a_member_leaves_before_maintenance_even_if_the_clock_was_corrected() ->
 
 
 def test_a_clock_jump_does_not_shorten_the_retention_of_a_volume() -> None:
+    """The clock jumps ahead by 100,000 s, so the end of the one-day retention moves by as much.
+
+    A volume without a retention (`keep_until=0`) is unchanged.
+    """
     stage = Stage()
     stage.play(f"given healthy wall_clock={NOON}")
     assert stage.model is not None

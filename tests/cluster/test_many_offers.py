@@ -78,12 +78,18 @@ def many_offers(count: int = AGENTS, **amounts: Any) -> tuple[Offer, ...]:
     ],
 )
 def test_each_offer_costs_a_fixed_amount_of_work(script: str, cpus: float) -> None:
+    """1000 agents make offers, and a loop over all offers for each offer would exceed the limit.
+
+    An offer with 0.4 CPUs is too small for a member.  GROWING is a cluster that needs a fourth
+    member.
+    """
     stage = stage_after(script)
     event = OffersReceived(offers=many_offers(cpus=cpus))
     assert count_lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
 
 
 def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:
+    """A cluster with 100 former volumes needs a member, and gets 1000 offers that are too small."""
     stage = stage_after(GROWING)
     assert stage.model is not None
     volumes = tuple(
@@ -104,6 +110,11 @@ def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:
 
 
 def test_later_steps_do_not_loop_over_the_agents_that_were_too_small() -> None:
+    """Offers with 0.4 CPUs are too small.
+
+    The next step runs less than half a line more per agent.
+    """
+
     def lines_of_next_step(agents: int) -> int:
         stage = stage_after(GROWING)
         stage.feed(OffersReceived(offers=many_offers(agents, cpus=0.4)))
@@ -121,6 +132,7 @@ def test_a_search_that_cannot_succeed_is_limited_on_many_agents() -> None:
 
 
 def test_only_a_cluster_that_has_members_subscribes_with_offers_suppressed() -> None:
+    """The three subscriptions are of the new cluster, after a reconnection, and after a restart."""
     stage = stage_after("""\
         given healthy
         disconnected
@@ -132,6 +144,7 @@ def test_only_a_cluster_that_has_members_subscribes_with_offers_suppressed() -> 
 
 
 def test_a_new_cluster_that_cannot_start_yet_holds_one_agent_for_each_member() -> None:
+    """The bootstrap of three members waits for the list of backups, and 20 agents make offers."""
     stage = stage_after("given looking backups=yes")
     stage.feed(OffersReceived(offers=many_offers(20)))
     assert stage.model is not None

@@ -37,6 +37,7 @@ def new_cluster(name: str = "etcd-c") -> Stage:
 
 
 def test_a_cluster_without_room_reads_only_the_agents_and_backs_off() -> None:
+    """No offer arrives for a fourth member in 1600 s, and the master is read only three times."""
     stage = Stage()
     stage.play("given healthy\nresize 4")
     stage.issued_commands.clear()
@@ -47,6 +48,10 @@ def test_a_cluster_without_room_reads_only_the_agents_and_backs_off() -> None:
 
 
 def test_an_interruption_of_the_search_for_room_keeps_the_backoff() -> None:
+    """The first read comes after 30 s without an offer, and the next is due after about 300 s.
+
+    A silent member interrupts the search (`suppress`), and its return resumes it (`revive`).
+    """
     stage = Stage()
     stage.play("given healthy\nresize 4")
     assert answer_reads(stage, make.master_state(), ticks=1, seconds=40)
@@ -56,6 +61,10 @@ def test_an_interruption_of_the_search_for_room_keeps_the_backoff() -> None:
 
 
 def test_new_clusters_that_wait_for_the_operator_read_rarely_and_at_different_times() -> None:
+    """Another framework has the name of the clusters a and b, which each wait for two hours.
+
+    The first cluster reads the master's state only about five times in the second hour.
+    """
     first_times, second_times = (
         answer_reads(new_cluster(name), NAME_TAKEN, 720, 10) for name in "ab"
     )
@@ -64,12 +73,16 @@ def test_new_clusters_that_wait_for_the_operator_read_rarely_and_at_different_ti
 
 
 def test_a_new_cluster_that_waits_for_agents_reads_every_30_seconds() -> None:
+    """The master still waits for one agent during 600 s, so there are at least 20 reads."""
     times = answer_reads(new_cluster(), make.master_state(outstanding=1), ticks=60, seconds=10)
     assert len(times) >= 20
 
 
 def test_an_old_state_is_read_again_before_a_cluster_that_was_blocked_starts() -> None:
-    """Another framework may have taken the name since the last read."""
+    """`Origin.ESTABLISHED` in the record blocks the bootstrap for 600 s, and is then taken back.
+
+    Another framework may have taken the name since the last read, so offers alone launch nothing.
+    """
     stage = Stage()
     stage.play("given connected")
     assert stage.model is not None

@@ -27,12 +27,18 @@ ADD_LEARNER = """\
     ],
 )
 def test_the_history_gives_the_reason_for_a_change_once(story: str, reason: str) -> None:
+    """`by-hand` changes etcd's members directly.  ADD_LEARNER starts etcd-4 to replace etcd-3."""
     stage = StageWithHistory()
     stage.play(f"given healthy\n{story}\ntick 15")
     assert [entry.event.text for entry in stage.events.since(None)[0]].count(reason) == 1
 
 
 def test_a_voter_that_was_added_by_hand_to_a_cluster_of_one_is_named() -> None:
+    """The added voter x never starts, so etcd-1 has no quorum, and cannot list the members.
+
+    The scheduler asks the executor for the stored member list (`with_members`), names x in the
+    status, and accepts a reseed.
+    """
     stage = Stage()
     stage.play("""\
         given healthy size=1

@@ -57,11 +57,17 @@ def events_after(story: str) -> list[dict]:
 def test_the_cause_of_an_incident_names_the_hosts_and_any_planned_operation(
     story: str, cause: str
 ) -> None:
+    """`cause` is a pattern for the cause in the last event that has one.
+
+    `opening_directives` returns the first block of a story in scripts/, and a bare `etcd` silences
+    all members.
+    """
     causes = [event["about"]["cause"] for event in events_after(story) if "cause" in event["about"]]
     assert re.fullmatch(cause, causes[-1]), causes
 
 
 def test_a_defrag_during_which_the_database_grew_is_reported_as_freeing_no_space() -> None:
+    """`defragmented MEMBER MIB` gives the size afterwards.  Each database had 8 MiB before."""
     steps = ("defrag", "defragmented etcd-2 120", "defragmented etcd-3 8", "defragmented etcd-1 1")
     story = "given healthy" + "".join(f"\n{step}\ntick 4" for step in steps)
     assert [event["text"] for event in events_after(story) if event["kind"] == "defrag"][1:] == [
@@ -77,6 +83,7 @@ def test_a_defrag_during_which_the_database_grew_is_reported_as_freeing_no_space
 
 @pytest.mark.parametrize(("third_member", "must_wait"), [("etcd-3", False), ("", True)])
 def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wait):
+    """Only the members after `etcd` respond, and a defragmentation needs all three."""
     text = why(
         *model_and_time_after(
             f"given healthy\netcd etcd-1 etcd-2 {third_member} nospace=etcd-1\ntick 12"
@@ -87,12 +94,14 @@ def test_nospace_advice_says_when_defrag_would_be_refused(third_member, must_wai
 
 
 def test_status_reports_writable_while_a_test_write_has_recently_succeeded():
+    """A bare `etcd` silences all members, and the last successful test write is only 6 s old."""
     assert verdict(*model_and_time_after("given healthy\netcd\ntick 6"))["text"] == (
         "Clients can write: a recent test write succeeded, but too few members are up."
     )
 
 
 def test_status_names_the_host_and_volume_that_hold_a_failed_members_data():
+    # A bare `etcd` means that no member responds to probes.
     story = """\
         given healthy role=etcd volume=4000
         failed etcd-1 etcd-2 etcd-3

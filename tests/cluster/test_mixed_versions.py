@@ -26,7 +26,10 @@ def old_cluster_with_new_scheduler(flags: str = "", auth: str = "token=t") -> St
 
 
 def test_a_rollout_that_mixes_etcd_versions_is_refused_without_the_allow_flag() -> None:
-    """The answer names the danger and the flag."""
+    """A scheduler with etcd 3.5 manages a 3.4 cluster that has authentication enabled.
+
+    The answer names the danger and the flag.
+    """
     output = old_cluster_with_new_scheduler().play("rollout start")
     (answer,) = (line for line in output.splitlines() if "answer refused" in line)
     assert "store new passwords as empty" in answer
@@ -37,13 +40,19 @@ def test_a_rollout_that_mixes_etcd_versions_is_refused_without_the_allow_flag() 
 def test_a_rollout_may_mix_etcd_versions_if_that_is_allowed_or_authentication_is_off(
     flags: str, auth: str
 ) -> None:
-    """The first member is about to be replaced."""
+    """The rollout from 3.4 to 3.5 starts, and marks its first member as `(leaving)`.
+
+    `token=t` enables authentication.
+    """
     assert "(leaving)" in old_cluster_with_new_scheduler(flags, auth).play("rollout start\ntick 30")
 
 
 @pytest.mark.parametrize("confirmed", [False, True])
 def test_an_automatic_rollout_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
-    """Until then the status says why."""
+    """A scheduler with etcd 3.5 manages a 3.4 cluster that has authentication enabled.
+
+    `(leaving)` marks the first member of the rollout.  Until then the status gives the reason.
+    """
     output = old_cluster_with_new_scheduler(f"rolling_update=auto {ALLOW_MIXED * confirmed}").play(
         "tick 30"
     )
@@ -53,7 +62,7 @@ def test_an_automatic_rollout_waits_until_mixed_etcd_versions_are_allowed(confir
 
 @pytest.mark.parametrize("confirmed", [False, True])
 def test_replacing_a_member_waits_until_mixed_etcd_versions_are_allowed(confirmed: bool) -> None:
-    """A replacement would mix the versions, as a rollout does."""
+    """The cluster has etcd 3.4 and authentication, and the new member etcd-4 would run 3.5."""
     stage = old_cluster_with_new_scheduler(ALLOW_MIXED * confirmed)
     output = stage.play("""\
         replace etcd-3
@@ -70,7 +79,10 @@ def test_replacing_a_member_waits_until_mixed_etcd_versions_are_allowed(confirme
 def test_adopting_a_cluster_waits_until_mixed_etcd_versions_are_allowed(
     flags: str, auth: str, adopted: bool
 ) -> None:
-    """No member is saved before that."""
+    """The external cluster (`outside`) runs etcd 3.4, and `token=t` enables its authentication.
+
+    Its members are saved in the record only when the adoption begins.
+    """
     stage = Stage()
     stage.play(f"""\
         start adopt=http://a:2379 etcd=3.5.30 {flags}
@@ -85,7 +97,10 @@ def test_adopting_a_cluster_waits_until_mixed_etcd_versions_are_allowed(
 
 @pytest.mark.parametrize("flags", ["", ALLOW_MIXED])
 def test_status_warns_while_members_run_different_etcd_versions(flags: str) -> None:
-    """The scheduler then refuses nothing, so that the upgrade can be finished."""
+    """The cluster has etcd 3.4 and authentication, and then etcd-2 reports version 3.5.
+
+    The scheduler then refuses nothing, so that the upgrade can be finished.
+    """
     stage = old_cluster_with_new_scheduler(flags)
     assert "etcd_versions_mixed" not in stage.play("")
     stage.feed(MemberProbed(member="etcd-2", health=make.health("etcd-2", version="3.5.30")))

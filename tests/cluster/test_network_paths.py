@@ -30,6 +30,10 @@ def first_member_behind_a_firewall(leader: str = "etcd-1") -> Stage:
 
 
 def test_an_unreachable_first_member_leaves_only_after_its_replacement_serves() -> None:
+    """The scheduler has never reached etcd-3, but the leader replicates to it (`replicated`).
+
+    So etcd-3 is removed only after the new etcd-4 is promoted.
+    """
     stage = first_member_behind_a_firewall()
     assert "remove" not in stage.play("tick 200")
     assert "add learner etcd-4" in stage.play("offers d")
@@ -40,12 +44,14 @@ def test_an_unreachable_first_member_leaves_only_after_its_replacement_serves() 
 
 
 def test_a_first_member_stays_if_the_firewall_is_opened_in_time() -> None:
+    """The scheduler has never reached etcd-3, which then responds before any offer arrives."""
     stage = first_member_behind_a_firewall()
     output = stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5\noffers d")
     assert output.endswith("why: all_members_healthy(size=3)")
 
 
 def test_the_operator_can_remove_an_unreachable_first_member_without_a_spare_agent() -> None:
+    """The scheduler has never reached etcd-3, and no agent has made an offer for a replacement."""
     assert "remove etcd-3" in first_member_behind_a_firewall().play("replace etcd-3")
 
 
@@ -53,6 +59,11 @@ def test_the_operator_can_remove_an_unreachable_first_member_without_a_spare_age
 def test_an_unreachable_first_leader_is_restarted_once_and_replaced_as_a_follower(
     next_leader: str,
 ) -> None:
+    """The scheduler has never reached the leader etcd-3, and three leader transfers fail.
+
+    It restarts etcd-3 to force an election, but never a second time.  It adds a replacement only if
+    another member wins.
+    """
     stage = first_member_behind_a_firewall(leader="etcd-3")
     assert "kill etcd-3-1" in stage.play("outcome failed transfer\ntick 2\n" * 3)
     assert "launch etcd-3-2" in stage.play("""\
@@ -68,6 +79,11 @@ def test_an_unreachable_first_leader_is_restarted_once_and_replaced_as_a_followe
 
 
 def test_an_unreachable_voter_is_restarted_only_while_all_others_are_seen_serving() -> None:
+    """The scheduler cannot reach etcd-4, but the leader replicates to it.
+
+    Its restart waits while etcd-5 is silent too.  `sandbox` reports where the member's data is,
+    which a restart needs.
+    """
     stage = Stage()
     stage.play("given healthy size=5\nrunning etcd-4 sandbox=/4")
     stage.play("etcd etcd-1 etcd-2 etcd-3 replicated=etcd-4\ntick 10")
@@ -77,6 +93,11 @@ def test_an_unreachable_voter_is_restarted_only_while_all_others_are_seen_servin
 
 @pytest.mark.parametrize("has_joined", [True, False])
 def test_an_unreachable_learner_is_explained_and_tried_on_another_agent(has_joined: bool) -> None:
+    """The new etcd-4 on agent d refuses probes until its timeout of 80 s, and is then removed.
+
+    If it `has_joined`, the leader replicates to it, so the status blames the scheduler's network
+    path.  The next learner goes to agent e.
+    """
     stage = Stage()
     stage.play("given healthy learner_limit=80\nreplace etcd-3\noffers d")
     stage.play("outcome done add learner\nstarting etcd-4")
@@ -101,6 +122,11 @@ def test_an_unreachable_learner_is_explained_and_tried_on_another_agent(has_join
 def test_a_member_is_added_beside_a_silent_voter_only_if_its_peers_show_that_it_works(
     evidence: str, adds: bool
 ) -> None:
+    """The voter etcd-4 is silent, and the dead etcd-5 needs a replacement.
+
+    The `evidence` is that the leader replicates to etcd-4, or that the others name it as their
+    leader.
+    """
     stage = Stage()
     stage.play(f"given healthy size=5\netcd etcd-1 etcd-2 etcd-3 {evidence}")
     stage.play("failed etcd-5\noutcome done remove etcd-5\ntick 20")
@@ -121,6 +147,10 @@ def refuse_addition(stage: Stage) -> str:
 
 
 def test_a_first_member_leaves_first_if_its_peers_cannot_connect_to_it_either() -> None:
+    """The scheduler has never reached etcd-3, and etcd refuses to add a replacement for it.
+
+    So etcd-3 is removed first, and the next member is added on another agent than its own, c.
+    """
     stage = first_member_behind_a_firewall()
     assert "remove etcd-3" in refuse_addition(stage)
     assert "etcd-5=adding@d" in stage.play("""\
@@ -131,6 +161,10 @@ def test_a_first_member_leaves_first_if_its_peers_cannot_connect_to_it_either() 
 
 
 def test_an_addition_that_etcd_refuses_beside_an_unreachable_voter_is_not_repeated() -> None:
+    """The scheduler cannot reach etcd-3, and etcd rejects every attempt to add a learner.
+
+    The scheduler removes no member, and tries again only when etcd-3 responds.
+    """
     stage = Stage()
     stage.play("""\
         given healthy

@@ -25,7 +25,10 @@ from tests.cluster.stage import Stage
 
 
 def test_an_oom_killed_member_restarts_with_twice_the_memory_if_the_agent_has_room() -> None:
-    """A rollout does not treat the member as outdated."""
+    """The member had 2048 MiB, and the arguments are why it failed and what its agent offers.
+
+    The helper also asserts that a rollout does not treat the restarted member as outdated.
+    """
     assert memory_after_failure("REASON_CONTAINER_LIMITATION_MEMORY", "mem=8192") == 4096
     assert memory_after_failure("REASON_CONTAINER_LIMITATION_MEMORY", "mem=3000") == 2048
     assert memory_after_failure("REASON_EXECUTOR_TERMINATED", "mem=8192") == 2048
@@ -49,9 +52,14 @@ def memory_after_failure(reason: str, offered: str) -> float:
 
 
 def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options() -> None:
-    """Option names differ between versions, and etcd exits on an unknown option."""
+    """A scheduler with etcd 3.6 takes over, and has `kept` 3.5 for restarts.
+
+    Then all members fail.  Option names differ between versions, and etcd exits on an unknown
+    option.
+    """
     stage = Stage()
     stage.play("""given healthy etcd=3.5.30 'etcd_options=["--experimental-x=1"]'""")
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play("""start etcd=3.6.14 kept=3.5.30 'etcd_options=["--x=1","--y=2"]'""")
     stage.play("""\
@@ -81,8 +89,14 @@ def test_a_member_restarted_with_its_old_etcd_version_keeps_its_old_etcd_options
     ],
 )
 def test_the_status_names_the_resources_that_a_restart_lacks(offered: str, lacking: str) -> None:
-    """This also holds in a lost cluster, and after the offer was declined."""
+    """The only member has failed on agent a, and needs 2048 MiB and its ports 31000 and 31001.
+
+    The reason stays after the offer was declined, and when the cluster counts as lost.  A scheduler
+    with a higher memory flag still asks only for the old amount.
+    """
     stage = Stage()
+    # A bare `etcd` means that no member responds to probes.
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("""\
         given healthy size=1
         running etcd-1 sandbox=/1
@@ -108,6 +122,7 @@ def test_the_status_names_the_resources_that_a_restart_lacks(offered: str, lacki
 def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
     """Another user could not read the data after a power cut.  A rollout replaces the member."""
     stage, members = Stage(), "etcd-1 etcd-2 etcd-3"
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy task_user='\"old\"'\nrunning etcd-1 sandbox=/1")
     stage.play("start task_user='\"new\"'\nrecord stored\nsubscribed fw-1")
     stage.play(f"""\
@@ -126,8 +141,12 @@ def test_a_member_restarts_as_the_user_that_owns_its_data() -> None:
 
 
 def test_a_member_restarts_with_its_old_resources_if_the_new_do_not_fit() -> None:
-    """This happens after a power cut before a rollout.  The member stays outdated."""
+    """All members fail before a rollout of 8192 MiB, and only agent c offers that much.
+
+    The members on a and b restart with their 2048 MiB, and stay outdated.
+    """
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\nstart memory=8192")
     stage.play("""\
         record stored
@@ -148,17 +167,25 @@ def test_a_member_restarts_with_its_old_resources_if_the_new_do_not_fit() -> Non
 
 
 def test_the_highest_revision_is_remembered_when_all_members_restart() -> None:
-    """If the data turns out to be gone, it shows operators how much a backup lacks."""
+    """All members stop responding at revision 70, fail, and are launched again.
+
+    If the data turns out to be gone, that revision shows operators how much a backup lacks.
+    """
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play("etcd etcd-1 etcd-2 etcd-3 revision=70\ntick 15")
+    # A bare `etcd` means that no member responds to probes.
     stage.play("etcd\nfailed etcd-1 etcd-2 etcd-3\noffers a b c")
     assert stage.model is not None
     assert highest_revision(stage.model) == 70
 
 
 def test_a_member_restarts_on_its_machine_after_a_hostname_change() -> None:
-    """DNS may be down after a power cut.  Peers know the member by its address."""
+    """The machine of etcd-1 keeps its address, but returns as agent a2 with the hostname node-1.
+
+    DNS may be down after a power cut, and peers know the member by its address.
+    """
     stage = cluster_after_power_cut()
     stage.play("offers a:id=a2:name=node-1")
     assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-2"]
@@ -168,10 +195,14 @@ def test_a_member_restarts_on_its_machine_after_a_hostname_change() -> None:
 
 
 def test_all_members_of_one_machine_restart_after_a_hostname_change() -> None:
-    """This holds even after the first member has recorded the new name."""
+    """The machine keeps its address, but returns as agent a2 with the hostname node-1.
+
+    Each offer restarts one member, even after the first member has recorded the new name.
+    """
     stage, room = Stage(), "cpus=8:mem=32000:disk=100000"
     stage.play("given connected single_instance_per_agent=false")
     stage.play(f"offers a:{room}\nstarting etcd-1 etcd-2 etcd-3")
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1\nfailed etcd-1 etcd-2 etcd-3")
     for number in (1, 2, 3):
         stage.play(f"offers a:id=a2:name=node-1:{room}")
@@ -180,7 +211,11 @@ def test_all_members_of_one_machine_restart_after_a_hostname_change() -> None:
 
 
 def test_a_member_restart_is_retried_if_another_host_took_its_ip_address() -> None:
-    """The machine that has the data may still return to that address."""
+    """All members have failed, and the hosts host-b and then host-z offer the address of etcd-1.
+
+    The first is the machine of etcd-2, which restarts there.  On the unknown host-z, etcd-1 finds
+    no data ("for good").  It is tried again when its own machine returns.
+    """
     stage = cluster_after_power_cut()
     stage.play("offers a:id=b2:name=host-b")
     assert [task.id for task in last_launched_tasks(stage, 2)] == ["etcd-3-1", "etcd-2-2"]
@@ -194,8 +229,12 @@ def test_a_member_restart_is_retried_if_another_host_took_its_ip_address() -> No
 
 @pytest.mark.parametrize("failing", ["etcd-1", "etcd-1 etcd-2 etcd-3"])
 def test_a_restarted_member_keeps_its_quota_if_the_new_one_is_too_small(failing: str) -> None:
-    """The smaller quota would stop all writes.  A rollout to it is refused."""
+    """The database has 2 GiB, and a scheduler takes over that lowers the quota from 4 to 1 GiB.
+
+    The smaller quota would stop all writes, so the members' second tasks keep 4 GiB.
+    """
     stage, gib = Stage(), 1024**3
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play(f"given healthy quota_bytes={4 * gib}\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={2 * gib}\nstart quota_bytes={gib}")
     stage.play("""\
@@ -261,7 +300,12 @@ def last_launched_tasks(stage: Stage, count: int) -> list[Task]:
 
 
 def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_current_etcd() -> None:
+    """An old release launched the members without recording their options, and had the same etcd.
+
+    They fail twice, and each next task gets the new scheduler's option.
+    """
     stage = cluster_of_old_release("", """'etcd_options=["--x=1"]'""")
+    # A bare `etcd` means that no member responds to probes.
     stage.play("etcd")
     for tries in (1, 2):
         failing = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
@@ -280,7 +324,12 @@ def test_a_member_whose_options_are_unknown_gets_the_current_ones_with_the_curre
 def test_an_only_member_that_has_exited_gets_new_options_on_request(
     outage: int, phase: str, line: str, option: str
 ) -> None:
+    """The member was launched with --x=1, and a scheduler with --x=2 takes over.
+
+    After a failure the member keeps its old option, unless the operator requests the restart.
+    """
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("""given healthy size=1 'etcd_options=["--x=1"]'\nrunning etcd-1 sandbox=/1""")
     stage.play("""start size=1 'etcd_options=["--x=2"]'""")
     stage.play("""\
@@ -288,6 +337,7 @@ def test_an_only_member_that_has_exited_gets_new_options_on_request(
         subscribed fw-1
         running etcd-1 reconciled
         state""")
+    # A bare `etcd` means that no member responds to probes.
     stage.play(f"etcd\nfailed etcd-1\ntick {outage}")
     assert stage.model is not None
     assert stage.model.phase == phase
@@ -297,10 +347,14 @@ def test_an_only_member_that_has_exited_gets_new_options_on_request(
 
 
 def test_a_failed_restart_is_retried_without_newly_added_etcd_options() -> None:
-    """The member keeps its etcd version, which may reject the current options."""
+    """An old release launched etcd 3.4 without recording the options, and the new one has 3.5.
+
+    The members keep 3.4, which may reject the current option.  So only the first restart tries it.
+    """
     stage = cluster_of_old_release(
         "etcd=3.4.23", """etcd=3.5.30 kept=3.4.23 'etcd_options=["--x=1"]'"""
     )
+    # A bare `etcd` means that no member responds to probes.
     stage.play("etcd")
     for tries in (1, 2, 3):
         failing = " ".join(f"etcd-{number}-{tries}" for number in (1, 2, 3))
@@ -315,7 +369,10 @@ def test_a_failed_restart_is_retried_without_newly_added_etcd_options() -> None:
 
 
 def test_a_member_keeps_its_user_and_resources_after_a_scheduler_upgrade() -> None:
-    """The agent has no room for more, and no other user can read the data."""
+    """An old release launched the members as the user `old` with 2048 MiB, as the master reports.
+
+    The agents have no room for 8192 MiB, and no other user can read the data.
+    """
     stage = cluster_of_old_release("", """memory=8192 'task_user="new"'""")
     assert stage.model is not None
     wanted = current_launch_config(stage.model.record, stage.model.settings)
@@ -327,7 +384,7 @@ def test_a_member_keeps_its_user_and_resources_after_a_scheduler_upgrade() -> No
 
 
 def test_a_member_that_died_during_a_scheduler_upgrade_keeps_its_settings() -> None:
-    """Members that ended while no scheduler ran are restarted as soon as there is one."""
+    """The members of an old release ran as the user `old`, and failed while no scheduler ran."""
     stage = cluster_of_old_release("", """'task_user="new"'""", task_state="failed")
     stage.play("offers a b c")
     assert_restarted_as_old_user(stage)
@@ -337,8 +394,12 @@ def test_a_member_that_died_during_a_scheduler_upgrade_keeps_its_settings() -> N
 def test_failed_reads_of_the_master_state_are_retried_slowly_unless_urgent(
     failure: str,
 ) -> None:
-    """Each read can be expensive for the master.  Retries speed up once a member needs one."""
+    """The record lacks the members' launch settings, so the scheduler asks the master for them.
+
+    Each read can be expensive for the master.  Retries speed up once a member needs a restart.
+    """
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.stored is not None
     stage.stored = without_launch_configs(stage.stored)
@@ -348,6 +409,7 @@ def test_failed_reads_of_the_master_state_are_retried_slowly_unless_urgent(
         subscribed fw-1
         running etcd-1 etcd-2 etcd-3 reconciled""")
     assert count_failed_reads(stage, 900) < 15
+    # A bare `etcd` means that no member responds to probes.
     stage.play(f"etcd\n{failure}")
     assert count_failed_reads(stage, 60) > 1
 
@@ -372,6 +434,10 @@ def assert_restarted_as_old_user(stage: Stage) -> None:
 
 
 def test_a_member_keeps_its_etcd_quota_after_a_scheduler_upgrade() -> None:
+    """An old release launched the members with a quota of 1 GiB, and did not record that.
+
+    The new quota of 1 MiB is too small for the database, so their second tasks get 1 GiB again.
+    """
     stage = cluster_of_old_release("", f"quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     stage.play("failed etcd-1 etcd-2 etcd-3\noffers a b c")
@@ -380,7 +446,10 @@ def test_a_member_keeps_its_etcd_quota_after_a_scheduler_upgrade() -> None:
 
 
 def test_a_restarted_members_sandbox_disk_size_excludes_its_persistent_volume() -> None:
-    """Mesos reports the sum of both.  A rebuilt record has the volume's size."""
+    """The master reports 4096 MiB of disk for the task, of which the volume is 3072 MiB.
+
+    The member restarts with a sandbox of 1024 MiB, and with its former quota of 1 GiB.
+    """
     stage = cluster_of_old_release("", f"disk=1024 quota_bytes={1024**2}")
     stage.play(f"etcd etcd-1 etcd-2 etcd-3 db={512 * 1024**2}\ntick 20")
     assert stage.model is not None
@@ -390,11 +459,14 @@ def test_a_restarted_members_sandbox_disk_size_excludes_its_persistent_volume() 
 
 
 def test_restarting_a_member_does_not_wait_for_task_reconciliation() -> None:
-    """After a power cut, agents may have new IDs.
+    """After a power cut, all members are silent, and the machine of etcd-1 returns as agent a2.
 
-    The master does not report on the old IDs for ten minutes.
+    The master does not report on the old agent's task for ten minutes.  Each of two successive
+    schedulers restarts the member anyway.
     """
     stage = Stage()
+    # A bare `etcd` means that no member responds to probes.
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\netcd")
     for task in ("etcd-1-2", "etcd-1-3"):
         stage.play("""\
@@ -410,8 +482,13 @@ def test_restarting_a_member_does_not_wait_for_task_reconciliation() -> None:
 
 
 def test_machines_with_the_same_hostname_are_told_apart_by_their_ip_address() -> None:
-    """The first machine to return is not mistaken for another one with a new address."""
+    """All machines are named debian, and an offer's letter determines its address.
+
+    The offer from b is matched to etcd-2, but is too small.  The one from d has no member's
+    address, and launches nothing: the last launch is still the bootstrap's.
+    """
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1")
     assert stage.model is not None
     record = stage.model.record
@@ -424,7 +501,11 @@ def test_machines_with_the_same_hostname_are_told_apart_by_their_ip_address() ->
 
 
 def test_a_member_restart_is_retried_if_another_host_took_its_hostname() -> None:
-    """No etcd starts at the new address, and the machine with the data may still return."""
+    """All members have failed, and another machine, at 10.0.0.100, has the hostname of etcd-1.
+
+    The task there starts no etcd (`restores`), and finds no data ("for good").  When the real
+    machine returns at 10.0.0.97, the member is restarted normally.
+    """
     stage = cluster_after_power_cut()
     stage.play("offers d:name=host-a")
     spec = MemberSpec.from_json(last_launched_tasks(stage, 1)[0].data)
@@ -437,7 +518,11 @@ def test_a_member_restart_is_retried_if_another_host_took_its_hostname() -> None
 
 
 def test_a_new_scheduler_retries_a_member_restart_that_ran_on_the_wrong_host() -> None:
-    """When the new scheduler receives the task's failure, it does not declare the data lost."""
+    """After a power cut, etcd-1 is launched on host-z, which has taken its address.
+
+    The next scheduler learns that the task found no data ("for good").  It does not declare the
+    data lost, and restarts the member when its own agent returns.
+    """
     stage = cluster_after_power_cut()
     stage.play("offers a:id=a2:name=host-z")
     assert [task.id for task in last_launched_tasks(stage, 1)] == ["etcd-1-2"]
@@ -449,8 +534,11 @@ def test_a_new_scheduler_retries_a_member_restart_that_ran_on_the_wrong_host() -
 
 
 def test_a_restore_is_refused_while_exited_members_are_expected_back():
+    """The only member has exited and left its data, so the scheduler waits 240 s for it."""
     stage = Stage()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("given healthy size=1 backups=yes\ncatalogue 60\nrunning etcd-1 sandbox=/1")
+    # A bare `etcd` means that no member responds to probes.
     stage.play("""\
         etcd
         failed etcd-1

@@ -136,6 +136,7 @@ def test_placements_never_use_more_than_an_agent_offered(
 def test_each_placement_has_the_configured_resources_and_its_own_ports(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
+    """Scalar totals are in thousandths.  A metrics port of 0 means that the member has none."""
     places = choose_placements(offers, count, settings)
     for place in places:
         total = scalar_totals((*place.resources, *place.executor_resources))
@@ -210,6 +211,7 @@ def member_fits(offers: list[Offer], settings: Settings) -> bool:
 def test_every_agent_with_room_can_get_a_placement(
     offers: list[Offer], settings: Settings, count: int
 ) -> None:
+    """`member_fits` is a naive oracle that sums an agent's resources, and looks for two ports."""
     agents = {offer.agent_id for offer in offers}
     with_room = sum(member_fits([o for o in offers if o.agent_id == a], settings) for a in agents)
     places = choose_placements(offers, count, settings)
@@ -239,7 +241,10 @@ def test_every_agent_gets_one_member_before_any_gets_a_second() -> None:
 
 
 def test_reserved_resources_are_taken_first() -> None:
-    """Other roles cannot use them anyway."""
+    """A member needs 1 CPU, and takes the 0.4 reserved ones first, which other roles cannot use.
+
+    The totals are in thousandths.
+    """
     offer = make.offer("a-1")
     reserved = Resource(name="cpus", amount=0.4, tags=RESERVED)
     roomy = Offer(
@@ -271,7 +276,10 @@ def test_reserved_resources_are_taken_first() -> None:
 def test_ports_on_which_a_member_failed_are_chosen_last(
     offered: tuple[tuple[int, int], ...], doubtful: tuple[int, ...], taken: tuple[int, int]
 ) -> None:
-    """Another process may be listening on them."""
+    """`doubtful` are the ports on which a member failed on agent a, so they may be in use.
+
+    The failures on agent b must not affect the choice.
+    """
     known = {"a": frozenset(doubtful), "b": frozenset((31002, 31004))}
     (place,) = choose_placements(
         [make.offer("a-1", ports=offered)], 1, make.settings(), doubtful=known
@@ -291,7 +299,10 @@ def test_ports_on_which_a_member_failed_are_chosen_last(
 def test_a_restarted_member_gets_a_metrics_port_if_one_is_free(
     offered: tuple[int, int], before: int, now: int
 ) -> None:
-    """Any port will do, and the member also serves without one."""
+    """`before` is the member's old metrics port, `now` its new one, and 0 means none.
+
+    The member keeps 31000 and 31001 for peers and clients.  Any other port will do for metrics.
+    """
     member = make.member(1, "a", metrics_port=before)
     claim = make.record(member).claim_of(member.name)
     offer = evolve(make.offer("a-1", ports=(offered,)), address=member.host)

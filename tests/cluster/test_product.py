@@ -622,7 +622,8 @@ def assert_valid_step(event: Event, step: Step, now: float) -> None:
 def test_every_event_is_handled_in_every_phase_unless_the_chart_forbids_it(name: str) -> None:
     """A forbidden event raises IllegalEvent and leaves the model unchanged.
 
-    The controller is level-triggered, so a repeated observation launches and kills nothing.
+    The controller is level-triggered, so a repeated observation launches and kills nothing.  `name`
+    selects a story that leads to a sample model, two for each phase.
     """
     model, now = model_and_time_of(name)
     before = make.CONTROLLER.step(model, e.TimerFired(), now)

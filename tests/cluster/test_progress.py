@@ -79,12 +79,18 @@ RESTORING = [
     ],
 )
 def test_progress_steps_are_reported_in_order(script, steps):
-    """An empty string means that no operation is in progress."""
+    """Each script is a story in scripts/, and its current step is read after each of its blocks.
+
+    Repeats are merged, and an empty string means that no operation is in progress.
+    """
     assert [step for step, _ in groupby(current_steps(script))] == steps
 
 
 def test_a_rollout_counts_the_members_that_are_done():
-    """After step 1 of 3 comes step 2 of 3, not step 1 of 2."""
+    """The story scripts/rollout.txt updates three members, and two of its steps are sampled.
+
+    After step 1 of 3 comes step 2 of 3, not step 1 of 2.
+    """
     counted = [
         (progress.steps_done, len(progress.steps))
         for progress in progress_in("rollout")
@@ -95,12 +101,14 @@ def test_a_rollout_counts_the_members_that_are_done():
 
 @pytest.mark.parametrize("script", ["heal_one_of_three", "rollout", "restart_leader"])
 def test_the_total_number_of_progress_steps_stays_constant_during_an_operation(script):
+    """Each script is a story in scripts/, and the steps are counted after each of its blocks."""
     assert (
         len({len(progress.steps) for progress in progress_in(script) if progress is not None}) == 1
     )
 
 
 def test_status_still_shows_the_current_step_of_a_paused_rollout():
+    """A scheduler with another CPU limit takes over, so a rollout must update all three members."""
     stage = Stage()
     stage.play("""\
         given healthy
@@ -108,6 +116,7 @@ def test_status_still_shows_the_current_step_of_a_paused_rollout():
         record stored
         subscribed fw-1
         state""")
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("""\
         running etcd-1 etcd-2 etcd-3 reconciled sandbox=/s
         tick 3
@@ -118,6 +127,11 @@ def test_status_still_shows_the_current_step_of_a_paused_rollout():
 
 
 def test_the_progress_of_a_migration_off_mesos_names_the_member_being_replaced():
+    """The operator adds the external member x, which will replace one of the members on Mesos.
+
+    The member that is announced before x starts is the one whose removal is saved after x is
+    promoted.
+    """
     stage = Stage()
     output = stage.play("""\
         given healthy

@@ -68,12 +68,21 @@ CHANGES = [
 
 @pytest.mark.parametrize(("first", "second", "flags"), CHANGES)
 def test_warnings_about_removed_safety_flags_survive_a_scheduler_restart(first, second, flags):
+    """Schedulers with the `first` and then the `second` settings take over the record in turn.
+
+    `flags` are the earlier flags that the second weakens.  A restart with the same settings keeps
+    them.
+    """
     assert " ".join(missing_flags(model_after_failovers(first, second))) == flags
     assert " ".join(missing_flags(model_after_failovers(first, second, second))) == flags
 
 
 @given(st.lists(st.sampled_from([s for change in CHANGES for s in change[:2]]), min_size=1))
 def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confirms(schedulers):
+    """Random schedulers take over in turn, and the strictest of their settings stay in force.
+
+    After the operator acknowledges the finding, only the last scheduler's settings count.
+    """
     model = model_after_failovers(*schedulers)
     enforced = effective_protections(model)
     for settings in (make.settings(**fields) for fields in schedulers):
@@ -92,6 +101,7 @@ def test_a_scheduler_failover_weakens_no_safety_setting_until_the_operator_confi
 
 
 def test_scheduler_state_is_saved_with_schema_6_only_if_it_has_safety_settings():
+    """The example has safety settings, and keeps its schema.  A default scheduler has none."""
     example = (Path(__file__).parents[1] / "data/records/schema-6.json").read_bytes()
     assert json.loads(encode(decode(example))) == json.loads(example)
     assert json.loads(encode(model_after_failovers({}).record))["schema"] == 4

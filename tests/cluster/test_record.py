@@ -272,7 +272,10 @@ def contains_all(old: Any, new: Any) -> bool:
 
 @pytest.mark.parametrize("schema", [1, 2, 3])
 def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
-    """These migrations only add fields.  test_record_migration.py covers schema 4."""
+    """These migrations only add fields, so everything in the old JSON is written again.
+
+    A record without newer features is written as schema 4, which test_record_migration.py covers.
+    """
     old = (EXAMPLES / f"schema-{schema}.json").read_bytes()
     record = decode(old)
     assert (record.schema, record.uninstalling, record.reseed) == (SCHEMA, False, None)
@@ -282,7 +285,11 @@ def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
 
 
 def test_only_a_record_with_applied_settings_has_schema_7() -> None:
-    """An older scheduler must refuse it as too new, and can read it again after `config reset`."""
+    """Schema 7 adds `config`, the applied settings, here with a UNIQUE constraint.
+
+    An older scheduler must refuse the record as too new, and can read it again after `config
+    reset`.
+    """
     example = (EXAMPLES / "schema-7.json").read_bytes()
     assert json.loads(encode(decode(example))) == json.loads(example)
     assert json.loads(encode(evolve(decode(example), config=None)))["schema"] == 6
@@ -301,7 +308,10 @@ def unset_fields(value):
 
 
 def test_every_field_is_written_byte_for_byte_as_it_was_stored() -> None:
-    """A new field needs a value in the example.  schema-7.json has the fields of `config`."""
+    """The example sets every field to other than its default, so a new field needs a value there.
+
+    The exceptions are `schema`, and `config`, whose fields are in schema-7.json.
+    """
     example = (EXAMPLES / "every-field.json").read_bytes().strip()
     record = decode(example)
     assert encode(record) == example
@@ -335,7 +345,10 @@ RESTORED_OF_87AFA97 = (
 
 
 def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features() -> None:
-    """Schedulers refuse unknown fields, and an operator may have to downgrade."""
+    """Schedulers refuse unknown fields, and an operator may have to downgrade.
+
+    The JSON file and the two constants list the fields that release 87afa97 accepts.
+    """
     released = json.loads((EXAMPLES.parent.parent / "released" / "87afa97.json").read_text())
     kinds = released["etcdmesos.cluster.state.record"]
 
@@ -364,7 +377,7 @@ def test_the_previous_release_can_read_scheduler_state_that_uses_no_new_features
 
 
 def test_a_missing_optional_field_takes_its_default() -> None:
-    """A record that was written before the field existed stays readable."""
+    """RECORD has only the required fields, like a record from before the others existed."""
     required = {"schema": SCHEMA, "cluster_name": "test", "framework_name": "etcd-test"}
     assert decode(json.dumps({**required, "target_size": 3}).encode()) == RECORD
 

@@ -30,6 +30,10 @@ ROLLBACK = evolve(FULL_RECORD.reseed, details=RestoreDetails())
 
 
 def test_schema_migration_splits_combined_values_into_separate_fields():
+    """Schema 4 packed metrics ports into attributes, and a restore's details into its `why` text.
+
+    The two example files describe the same record, FULL_RECORD.
+    """
     record = decode(SCHEMA_4_BYTES)
     assert record == FULL_RECORD
     assert json.loads(encode(record)) == json.loads(SCHEMA_5_BYTES)
@@ -51,6 +55,7 @@ def test_schema_migration_splits_combined_values_into_separate_fields():
 
 
 def test_migrating_scheduler_state_from_schema_4_does_not_change_the_reported_stats():
+    """The expected file has what the last version with schema 4 reported for the same record."""
     stage = Stage()
     stage.play("given healthy")
     model = evolve(stage.model, record=decode(SCHEMA_4_BYTES))
@@ -60,7 +65,7 @@ def test_migrating_scheduler_state_from_schema_4_does_not_change_the_reported_st
 
 
 def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged():
-    """Versions before 63c3eb8 did not pack `metrics_port` and `before`."""
+    """Early versions with schema 4 stored the metrics port and the undo backup as plain fields."""
     record = evolve(
         EMPTY_RECORD,
         members=FULL_RECORD.members,
@@ -115,6 +120,7 @@ NEED_SCHEMA_5 = {
 
 @pytest.mark.parametrize("fields", NEED_SCHEMA_5.values(), ids=NEED_SCHEMA_5)
 def test_scheduler_state_is_saved_with_schema_5_if_a_schema_4_reader_would_misread_it(fields):
+    """Each case has a field that is new in schema 5, or a text that schema 4 would parse as one."""
     record = evolve(EMPTY_RECORD, **fields)
     assert json.loads(encode(record))["schema"] == 5
     assert decode(encode(record)) == record
@@ -122,6 +128,10 @@ def test_scheduler_state_is_saved_with_schema_5_if_a_schema_4_reader_would_misre
 
 @pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
 def test_the_free_text_reason_of_a_saved_restore_is_never_parsed_for_its_details(why):
+    """Schema 4 packed details into `why` with these phrases, which must now have no effect.
+
+    `earlier_restore` with revision 0 finds only restores that were not to a point in time.
+    """
     plain = evolve(COMPLETED_RESTORE, why="REASON", by_operator=False, undo_backup="undo")
     [loaded] = decode(encode(evolve(EMPTY_RECORD, restores=(evolve(plain, why=why),)))).restores
     assert earlier_restore([loaded], loaded.source, 0) is loaded

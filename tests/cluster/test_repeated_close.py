@@ -37,6 +37,11 @@ def target_after_close(stage: Stage) -> str:
 def test_making_a_cluster_read_only_again_backs_up_its_current_users(
     before: str, users: int
 ) -> None:
+    """The cluster is closed for writes at revision 9, and then `before` may change etcd's users.
+
+    `users` is etcd's auth revision, which the backup target must have when a second `close`
+    returns.
+    """
     stage = Stage()
     stage.play("""\
         given-logged

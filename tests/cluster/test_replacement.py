@@ -93,9 +93,10 @@ def situations(draw: st.DrawFn) -> tuple[Model, MemberList, dict[str, str]]:
 def test_a_removal_leaves_a_quorum_of_healthy_voters(
     case: tuple[Model, MemberList, dict[str, str]],
 ) -> None:
-    """The test counts the quorum independently.
+    """Each case has a model, etcd's member list, and a random state for each member.
 
-    A started unknown member is never removed.  Neither is a serving one, whatever Mesos reports.
+    The test counts the quorum independently.  A started unknown member is never removed.  Neither
+    is a serving one, whatever Mesos reports.
     """
     model, listing, states = case
     repair = next_repair(model, listing, assess(model, NOW), NOW)

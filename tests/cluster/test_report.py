@@ -27,7 +27,11 @@ MEMBER_OF_THE_ORIGINAL = ("name", "host", "rpcPort", "clientPort", "httpPort", "
 
 
 def test_stats_start_with_the_fields_of_the_original_etcd_mesos() -> None:
-    """Tools written for the original depend on these fields."""
+    """Tools written for the original depend on these fields.
+
+    The values are the running, launched and failed servers, the livelocks, the reseeds, and 1 for
+    healthy.
+    """
     stats = report.stats(*model_and_time_after("given healthy"))
     assert tuple(stats)[: len(STATS_OF_THE_ORIGINAL)] == STATS_OF_THE_ORIGINAL
     assert [stats[name] for name in STATS_OF_THE_ORIGINAL] == [3, 3, 0, 0, 0, 1]
@@ -84,6 +88,7 @@ def test_a_dead_member_is_listed_as_failed_and_not_serving() -> None:
 
 
 def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
+    """Only etcd-1 responds, without a leader, and over 200 s of the reseed timeout are left."""
     lost = model_and_time_after("""\
         given healthy
         etcd etcd-1 leader=none progress=lost
@@ -113,7 +118,7 @@ def test_members_that_have_not_responded_yet_are_not_an_outage() -> None:
 
 
 def test_members_yet_to_be_added_are_not_reported_as_missing() -> None:
-    """After `resize 5` all three serve."""
+    """The cluster is to grow to five members, and the three that exist all serve."""
     assert (
         "3 of 3 members are serving; the target size is 5"
         in report.stats(*model_and_time_after("given healthy\nresize 5\ntick 1"))["why"]
@@ -121,7 +126,10 @@ def test_members_yet_to_be_added_are_not_reported_as_missing() -> None:
 
 
 def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> None:
-    """The removed etcd exits at once, often before the scheduler has the response."""
+    """The cluster shrinks, and etcd-5 exits before the response to its removal arrives.
+
+    That is expected.  In the last step etcd-4 goes silent unexpectedly, which does cause a finding.
+    """
     stage = Stage()
     stage.play("""\
         given healthy size=5

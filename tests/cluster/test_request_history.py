@@ -62,7 +62,10 @@ def request_entries(script: str) -> list[str]:
     ],
 )
 def test_the_result_of_each_request_is_logged(script: str, result: str) -> None:
-    """A request ends at most once, and only after it was made."""
+    """Each script is a story in scripts/, and `result` is `REQUEST: START OF ITS RESULT`.
+
+    A request ends at most once, and only after it was made.
+    """
     request, _, end = result.partition(": ")
     lines = request_entries(script)
     ending = f"{request}, requested by the operator, has ended: {end}"
@@ -76,6 +79,7 @@ def test_the_result_of_each_request_is_logged(script: str, result: str) -> None:
 
 
 def test_a_refused_request_is_logged_with_the_reason() -> None:
+    """The first request in scripts/operator_forget.txt comes while Mesos has the framework."""
     refused = request_entries("operator_forget")[0]
     assert refused.startswith(
         "the operator requested forget (cluster c), which was refused: Mesos has"
@@ -83,10 +87,12 @@ def test_a_refused_request_is_logged_with_the_reason() -> None:
 
 
 def test_a_resize_does_not_end_while_a_member_is_down() -> None:
+    """In that story of scripts/, four members shrink to three, and etcd-3 stays unreachable."""
     assert "has ended" not in str(request_entries("removal_unheard_and_another_lost"))
 
 
 def test_repeated_failures_of_a_restore_are_counted_in_a_few_entries() -> None:
+    """Ten rollbacks (`set_back`) fail, with errors that differ only in a port number."""
     stage = StageWithHistory()
     stage.play("given healthy backups=yes\ncatalogue 1800")
     for port in range(10):
@@ -96,6 +102,10 @@ def test_repeated_failures_of_a_restore_are_counted_in_a_few_entries() -> None:
 
 
 def test_repeated_failures_of_a_reseed_are_counted_in_a_few_entries() -> None:
+    """The only survivor, etcd-3, fails as the seed five times, with another port in each error.
+
+    In each round it takes a snapshot, stops (`held`), fails, and is released for the next `reseed`.
+    """
     stage = StageWithHistory()
     stage.play("""\
         given healthy

@@ -55,6 +55,11 @@ def stop_second_member(stage: Stage, end: str = "killed etcd-2", spare_memory: f
 def test_a_member_gets_more_resources_in_place_if_its_agent_offers_the_difference(
     storage: str, setting: str, name: str, amount: int
 ) -> None:
+    """A rollout raises one resource, and agent b, which runs etcd-2, has enough to spare.
+
+    So etcd-2 restarts there, although agent d has room for a new member.  Resources with a `disk`
+    tag are its volume, which does not count.
+    """
     spare = "b:cpus=1:mem=1024:disk=1000:ports="
     stage = start_rollout(storage, f"{setting}={amount}")
     assert "kill etcd-2-1" in stage.play(f"offers d {spare}")
@@ -67,6 +72,11 @@ def test_a_member_gets_more_resources_in_place_if_its_agent_offers_the_differenc
 
 @pytest.mark.parametrize(("change", "offer"), [("", "b:mem=1000"), ("task_user='\"new\"'", "b")])
 def test_a_member_is_replaced_if_a_restart_cannot_update_it(change: str, offer: str) -> None:
+    """A rollout needs 1024 MiB more for etcd-2, on agent b.
+
+    Either b offers only 1000 MiB, or the user changes too, and the new user could not read the
+    data.
+    """
     stage = start_rollout("", f"memory=3072 {change}")
     assert "kill" not in stage.play(f"offers a {offer} c\ntick 5")
     assert "add learner etcd-4" in stage.play("offers d")
@@ -74,16 +84,25 @@ def test_a_member_is_replaced_if_a_restart_cannot_update_it(change: str, offer: 
 
 @with_and_without_volumes
 def test_a_member_is_restarted_only_once_if_another_framework_takes_the_room(storage: str) -> None:
+    """Agent b offers the extra memory, but once etcd-2 has stopped, only its old resources.
+
+    The member restarts with those, and is then replaced instead of restarted again.
+    """
     stage = start_rollout(storage, "memory=3072")
     assert "kill etcd-2-1" in stage.play("offers b")
     stop_second_member(stage)
     assert "launch etcd-2-2" in stage.play("tick 8")
     assert outdated_voters(stage.model)["etcd-2"] == ("mem 2048 -> 3072",)
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("starting etcd-2-2\nrunning etcd-2-2 sandbox=/2\ntick 15")
     assert "add learner etcd-4" in stage.play("offers b d")
 
 
 def test_an_oom_killed_member_gets_its_setting_if_twice_as_much_does_not_fit() -> None:
+    """The setting is now 3072 MiB, and etcd-2 is killed for exceeding its 2048 MiB.
+
+    Its agent offers those and 1024 MiB more.
+    """
     stage = start_rollout("role=etcd volume=512", "memory=3072")
     stage.play("rollout stop")
     stop_second_member(stage, "failed etcd-2 reason=REASON_CONTAINER_LIMITATION_MEMORY", 1024)
@@ -91,6 +110,10 @@ def test_an_oom_killed_member_gets_its_setting_if_twice_as_much_does_not_fit() -
 
 
 def test_undo_does_not_advise_an_etcd_that_the_cluster_would_refuse() -> None:
+    """A rollout upgrades from etcd 3.4 to 3.5, and `version` is the cluster version.
+
+    While that is 3.4, an undo lacks only the old binary.  Once it is 3.5, no undo is possible.
+    """
     stage = start_rollout("etcd=3.4.23", "etcd=3.5.30")
     stage.play(f"etcd {ALL_MEMBERS} version=3.4.0\ntick 12")
     assert "has not kept etcd 3.4.23" in stage.play("rollout undo")

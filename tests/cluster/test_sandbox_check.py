@@ -38,6 +38,7 @@ def sandbox_listings(stage: Stage) -> list[c.ListSandbox]:
 
 
 def test_a_failed_member_whose_sandbox_has_no_data_is_removed_instead_of_relaunched():
+    """The follower etcd-3 has exited on agent c, and its sandbox /s has only log files."""
     stage = cluster_after_member_exit()
     stage.play("offers c\nsandbox etcd-3 stderr stdout")
     assert sandbox_listings(stage) == [c.ListSandbox(task_id="etcd-3-1", agent_id="c", path="/s")]
@@ -46,6 +47,11 @@ def test_a_failed_member_whose_sandbox_has_no_data_is_removed_instead_of_relaunc
 
 @pytest.mark.parametrize("entries", ["data stderr", "aside stderr", "MOVED stderr", ""])
 def test_a_member_that_may_have_data_restarts_at_once(entries):
+    """The follower etcd-3 has exited on agent c, and its sandbox lists these `entries`.
+
+    `aside` is data from before a reseed, MOVED points to another sandbox, and an empty list proves
+    nothing.
+    """
     stage = cluster_after_member_exit()
     stage.play(f"offers c\nsandbox etcd-3 {entries}")
     assert launches_and_removals(stage) == ["launch etcd-3-2"]
@@ -62,6 +68,10 @@ def test_a_member_restarts_at_once_if_its_sandbox_cannot_be_listed(outcome):
 
 
 def test_a_slow_sandbox_listing_does_not_delay_a_member_restart():
+    """The follower etcd-3 has exited, and its restart waits at most 1 s for the listing.
+
+    The late listing of the first task's sandbox shows no data, but must not get the member removed.
+    """
     stage = cluster_after_member_exit()
     stage.play("offers c\ntick 1")
     assert launches_and_removals(stage) == ["launch etcd-3-2"]
@@ -70,12 +80,17 @@ def test_a_slow_sandbox_listing_does_not_delay_a_member_restart():
 
 
 def test_a_sandbox_listing_that_arrives_too_late_does_not_get_the_member_removed():
+    """The follower etcd-3 has exited, and a listing without data arrives 11 s later."""
     stage = cluster_after_member_exit()
     stage.play("tick 11\nsandbox etcd-3 stderr\noffers c")
     assert launches_and_removals(stage) == ["launch etcd-3-2"]
 
 
 def test_failed_members_are_relaunched_instead_of_removed_without_quorum():
+    """The sandbox of the exited etcd-3 lists no data, but etcd-2 fails too, and writes time out.
+
+    Both are relaunched to look for their data, and the sandbox of etcd-2 is not even listed.
+    """
     stage = cluster_after_member_exit()
     stage.play("""\
         etcd etcd-1 progress=timeout
@@ -87,6 +102,10 @@ def test_failed_members_are_relaunched_instead_of_removed_without_quorum():
 
 
 def test_a_member_is_relaunched_if_quorum_is_lost_during_its_removal():
+    """The sandbox of the exited etcd-3 lists no data, so its removal starts.
+
+    Then etcd-2 fails.  The helper lists launches before removals, whatever their order in time.
+    """
     stage = cluster_after_member_exit()
     stage.play("""\
         sandbox etcd-3 stderr
@@ -97,6 +116,10 @@ def test_a_member_is_relaunched_if_quorum_is_lost_during_its_removal():
 
 
 def test_the_sandbox_of_a_leader_or_of_a_member_with_a_volume_is_not_listed():
+    """In the first case the leader, etcd-1, exits.
+
+    In the second, a follower with a volume exits.
+    """
     assert not sandbox_listings(cluster_after_member_exit("etcd-1"))
     assert not sandbox_listings(cluster_after_member_exit(options="role=etcd volume=512"))
 
@@ -120,6 +143,10 @@ def interrupted_bootstrap() -> Stage:
 
 
 def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_data():
+    """A new scheduler finds the three tasks of a bootstrap gone, and lists their sandboxes.
+
+    Only the last listing has `data`, and all three members then get a second task.
+    """
     stage = interrupted_bootstrap()
     stage.play("sandbox etcd-1 stderr\nsandbox etcd-2\ntick 10")
     assert why(stage.model, stage.now) == (
@@ -133,6 +160,10 @@ def test_members_of_an_interrupted_bootstrap_are_restarted_if_any_sandbox_has_da
 
 @pytest.mark.parametrize("last_answer", ["sandbox etcd-3 stderr", "tick 30"])
 def test_an_interrupted_bootstrap_starts_over_if_no_data_is_found_in_any_sandbox(last_answer):
+    """A new scheduler finds the three tasks of a bootstrap gone, and lists their sandboxes.
+
+    No listing has data, and the third may time out after 30 s.  Three new members are launched.
+    """
     stage = interrupted_bootstrap()
     stage.play(f"sandbox etcd-1 stderr\nsandbox etcd-2\n{last_answer}")
     stage.play("tick 3\noffers a b c d e f")

@@ -18,6 +18,10 @@ def entries_after(stage, directive):
 
 
 def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be_gone():
+    """`schedulers` lists the running schedulers, and the first one is active.
+
+    An empty list says nothing about them.  An entry is (text, is a warning).
+    """
     stage = Stage()
     stage.play("given healthy\nschedulers a b c")
     assert entries_after(stage, "schedulers") == entries_after(stage, "schedulers a b c") == []
@@ -28,6 +32,7 @@ def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be
 
 
 def test_a_scheduler_started_without_the_previous_backup_flags_warns_only_once():
+    """The second scheduler has no backup target, and warns when it first loads the record."""
     stage = Stage()
     stage.play("given healthy backups=yes\nstart size=3")
     [(text, warning)] = entries_after(stage, "record stored")
@@ -41,6 +46,10 @@ def published_contender(**fields):
 
 
 def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
+    """Flags that belong to one machine, such as ports and paths, do not count as differences.
+
+    The ZooKeeper password is not published.  An older release publishes no flags at all.
+    """
     active = published_contender(admin_token_file="/a", backup_private_key_file="/key")
     zookeeper = "zk://user:hunter2@zk:2181/path"
     standby = published_contender(
@@ -65,6 +74,10 @@ def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
     ("growth", "shrinks"), [("start size=5\nrecord stored", True), ("resize 5", False)]
 )
 def test_the_list_warns_of_a_standby_whose_old_size_would_apply_after_a_full_stop(growth, shrinks):
+    """The cluster grows from 3 to 5, by flag or by request, and a standby has -cluster-size=3.
+
+    If that standby starts first, it undoes a resize by flag, but not one by request.
+    """
     stage = Stage()
     stage.play(f"given healthy\n{growth}")
     schedulers = tuple(

@@ -85,6 +85,7 @@ def test_the_readme_has_the_current_reference_of_directives(request: pytest.Fixt
 
 
 def test_the_reference_has_every_directive_under_its_own_name() -> None:
+    """Each directive is a `do_` method, except STATE, which covers task states like `running`."""
     documented_names = {
         directive.name
         for owner in directive_reference.HEADINGS
@@ -137,6 +138,7 @@ def test_a_flag_in_a_story_changes_only_the_settings_that_are_derived_from_it() 
 
 
 def test_a_story_enables_the_change_log_with_the_default_value_of_its_flag() -> None:
+    """The change log is off in stories, so passing even the flag's default, 10, must turn it on."""
     assert settings_of_story("backups=yes change_log_interval=10").change_log_interval == 10
 
 

@@ -129,6 +129,7 @@ constraint_sets = st.lists(any_constraint(), max_size=3).map(tuple)
 def test_selection_meets_all_constraints_and_matches_brute_force(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
+    """The brute force tries every order of agents, with at most one member on each."""
     offers, placed = world
     settings = make.settings(constraints=constraints)
     places = choose_placements(offers, count, settings, placed)
@@ -145,7 +146,7 @@ def test_selection_meets_all_constraints_and_matches_brute_force(
 def test_selection_matches_brute_force_when_members_may_share_an_agent(
     world: tuple[list[Offer], list[Member]], constraints: tuple[Constraint, ...], count: int
 ) -> None:
-    """Each agent has room for two members."""
+    """Each of at most four agents has room for two members."""
     offers, placed = world
     settings = make.settings(constraints=constraints, single_instance_per_agent=False)
     places = choose_placements(offers[:4], count, settings, placed)
@@ -193,7 +194,11 @@ def test_members_are_spread_across_zones_by_default(
 
 
 def test_agents_that_seem_broken_are_chosen_last_even_at_the_cost_of_zone_spread() -> None:
-    """Avoidance outweighs the spread across zones, but a mere backoff does not."""
+    """Agent p is in zone a, and q and r are in zone b, which already has a member.
+
+    So p is the best choice, even in backoff.  Only if it is `avoided`, as probably broken, is it
+    chosen last.
+    """
     offers = [evolve(make.offer(f"{agent}-1"), zone=zone) for agent, zone in ("pa", "qb", "rb")]
     placed = [evolve(make.member(1, "x"), zone="b")]
     settings = make.settings(1)
@@ -221,6 +226,7 @@ def test_placement_treats_zones_with_the_same_name_in_different_regions_as_disti
 
 
 def test_the_preferred_agent_is_skipped_if_that_lets_all_members_fit() -> None:
+    """Agent p would be chosen first, but shares its rack with q, and its zone with r."""
     racks = {"p": ("r1", "a"), "q": ("r1", "b"), "r": ("r2", "a")}
     offers = [
         evolve(make.offer(f"{agent}-1"), zone=zone, attributes={"rack": rack})
@@ -231,7 +237,10 @@ def test_the_preferred_agent_is_skipped_if_that_lets_all_members_fit() -> None:
 
 
 def test_placement_search_terminates_with_100_agents_and_unsatisfiable_constraints() -> None:
-    """Trying every combination of a hundred agents would take far too long."""
+    """Seven members are wanted, but the agents are in only two zones, so just `expected` fit.
+
+    Trying every combination of a hundred agents would take far too long.
+    """
     offers = [
         evolve(
             make.offer(f"{number:03}-1"),

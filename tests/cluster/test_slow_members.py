@@ -63,7 +63,12 @@ def disruptive_commands(log):
 
 @pytest.mark.parametrize("trouble", ["stuck=etcd-2", "blocked=etcd-2"])
 def test_a_follower_with_a_hung_disk_blocks_a_restart_and_is_replaced(trouble):
+    """The follower etcd-2 answers probes, but applies no entries, or its database is blocked.
+
+    The restart of etcd-3 is accepted, but waits.  After about 60 s, etcd-2 is removed.
+    """
     cluster = ProbedCluster.healthy()
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     cluster.play("running etcd-3 sandbox=/3")
     cluster.run_with(trouble, 6)
     log = cluster.play("restart etcd-3\ntick 8")
@@ -77,6 +82,7 @@ def test_a_follower_with_a_hung_disk_blocks_a_restart_and_is_replaced(trouble):
 
 
 def test_a_large_database_does_not_delay_the_replacement_of_a_stuck_member():
+    """The follower etcd-2 applies no entries, and is removed within 80 s despite its 700 MiB."""
     [removal] = disruptive_commands(
         ProbedCluster.healthy().run_with(f"stuck=etcd-2 db={700 * 2**20}", 80)
     )
@@ -84,6 +90,7 @@ def test_a_large_database_does_not_delay_the_replacement_of_a_stuck_member():
 
 
 def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
+    """The leader is sending etcd-2 a snapshot of 700 MiB, so it stays beyond the usual 60 s."""
     cluster = ProbedCluster.healthy()
     assert (
         disruptive_commands(cluster.run_with(f"stuck=etcd-2 snapshot=etcd-2 db={700 * 2**20}", 120))
@@ -101,12 +108,17 @@ def test_a_stuck_member_has_time_to_receive_a_large_snapshot():
     ],
 )
 def test_a_slow_leader_loses_its_leadership(trouble, finding):
+    """The leader etcd-1 responds late, has slow fsyncs (both in ms), or applies no entries."""
     cluster = ProbedCluster.healthy()
     assert disruptive_commands(cluster.run_with(trouble, 35)) == ["transfer leadership to etcd-2"]
     assert (cluster.verdict, cluster.findings) == ("at_risk", {(finding, "etcd-1")})
 
 
 def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
+    """Whichever member leads responds 200 ms late, for 35 minutes.
+
+    The scheduler makes only three transfers, at least 600 s apart, and replaces no member.
+    """
     cluster = ProbedCluster.healthy("probe_interval=4")
     leader = "etcd-1"
     transfer_times = []
@@ -123,6 +135,7 @@ def test_leadership_does_not_keep_moving_if_the_load_makes_every_leader_slow():
 
 
 def test_a_slow_etcd_leader_loses_leadership_even_right_after_a_manual_leader_transfer():
+    """The operator moves leadership to etcd-2, which then responds 200 ms late for 35 s."""
     cluster = ProbedCluster.healthy()
     cluster.play("move-leader etcd-2\noutcome done transfer")
     log = cluster.run_with("leader=etcd-2 term=3 delay-etcd-2=200", 35)
@@ -130,6 +143,10 @@ def test_a_slow_etcd_leader_loses_leadership_even_right_after_a_manual_leader_tr
 
 
 def test_clients_are_drained_from_a_slow_follower_until_it_recovers():
+    """The follower etcd-2 responds 200 ms late, and is marked for replacement after 300 s more.
+
+    `run_with("", 30)` ends the trouble for 30 s.
+    """
     cluster = ProbedCluster.healthy()
     assert disruptive_commands(cluster.run_with("delay-etcd-2=200", 30)) == []
     assert cluster.members_with("draining") == cluster.members_with("slow") == ["etcd-2"]
@@ -152,6 +169,11 @@ def test_clients_are_drained_from_a_slow_follower_until_it_recovers():
 def test_a_brief_gap_in_probe_responses_does_not_delay_replacing_a_slow_member(
     responding, seconds, leaving
 ):
+    """The follower etcd-2 is slow for 200 s and then 130 s, and is replaced after 300 s in all.
+
+    In between, only `responding` members answer, and quickly.  A recovery resets the timer, and so
+    does a silence of over 60 s.
+    """
     cluster = ProbedCluster.healthy()
     cluster.run_with("delay-etcd-2=200", 200)
     cluster.play(f"etcd {responding}\ntick {seconds}")
@@ -161,6 +183,10 @@ def test_a_brief_gap_in_probe_responses_does_not_delay_replacing_a_slow_member(
 
 
 def test_clients_stay_if_the_slowness_has_followed_them():
+    """Clients are drained from the slow etcd-2, and then etcd-3 becomes slow instead.
+
+    The clients' load is the likely cause, so etcd-3 is neither drained nor replaced.
+    """
     cluster = ProbedCluster.healthy()
     cluster.run_with("delay-etcd-2=200", 30)
     assert cluster.members_with("draining") == ["etcd-2"]
@@ -170,6 +196,7 @@ def test_clients_stay_if_the_slowness_has_followed_them():
 
 
 def test_clients_are_moved_off_slow_members_only_three_times():
+    """The followers take turns in responding 200 ms late, and the fourth turn causes no drain."""
     cluster = ProbedCluster.healthy()
     drained = []
     for name in ("etcd-2", "etcd-3") * 2:
@@ -185,6 +212,10 @@ def test_clients_are_moved_off_slow_members_only_three_times():
 def test_a_leader_that_responds_late_is_slow_only_if_it_gets_little_cpu(
     leader_cpus, follower_cpus, slow
 ):
+    """The leader responds 200 ms late, and the parameters are the CPUs that the members use.
+
+    A leader that uses at least 0.25 CPUs, and no less than its followers, is merely busy.
+    """
     cluster = ProbedCluster.healthy()
 
     class WorkingEtcd(Etcd):
@@ -201,6 +232,10 @@ def test_a_leader_that_responds_late_is_slow_only_if_it_gets_little_cpu(
 
 
 def test_only_two_replacements_are_started_while_members_keep_being_slow():
+    """Each follower in turn is slow for over 300 s, and the operator cancels its replacement.
+
+    A third slow member, etcd-1, is then no longer marked as leaving.
+    """
     cluster = ProbedCluster.healthy()
     for name in ("etcd-2", "etcd-3"):
         cluster.run_with(f"delay-{name}=200", 340)
@@ -228,6 +263,10 @@ def test_a_slow_member_is_not_drained_or_replaced_while_another_is_slow_too():
 def test_slow_disks_on_all_members_are_reported_but_trigger_no_repair_or_reseed(
     fsync, symptoms, state, ending
 ):
+    """All members have fsyncs of `fsync` ms and blocked databases for 100 s.
+
+    That is well beyond the reseed timeout of 30 s.
+    """
     cluster = ProbedCluster.healthy("reseed_timeout=30")
     cluster.play("\n".join(f"running {name} healthy=false" for name in NAMES))
     assert (
@@ -246,6 +285,7 @@ def test_slow_disks_on_all_members_are_reported_but_trigger_no_repair_or_reseed(
 
 
 def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
+    """With `blocked` databases, the members' Status calls time out, so they report no alarms."""
     cluster = ProbedCluster.healthy()
     cluster.run_with("nospace=etcd-1", 4)
     cluster.run_with(f"nospace=etcd-1 blocked={ALL_MEMBERS}", 4)
@@ -264,6 +304,10 @@ def test_an_alarm_is_not_forgotten_while_it_cannot_be_read():
     ],
 )
 def test_harmless_slowness_causes_no_finding_and_no_action(trouble, seconds):
+    """The delays and fsyncs are in ms.
+
+    The trouble lasts `seconds`, and 34 s without any follow.
+    """
     cluster = ProbedCluster.healthy()
     for behaviour, duration in ((trouble, seconds), ("", 4), ("", 30)):
         assert disruptive_commands(cluster.run_with(behaviour, duration)) == []
@@ -286,7 +330,11 @@ def model_with_jitter():
 
 @given(start=st.floats(100, 1e7), phase=st.floats(0, 0.5))
 def test_probes_do_not_stay_in_step_with_a_throttled_process(model_with_jitter, start, phase):
-    """The process runs for the last 50 of every 500 ms."""
+    """The process runs only for the last 50 of every 500 ms, and its peers respond in 1 ms.
+
+    Probes at a fixed interval could always arrive while it runs.  With jitter, it is found to be
+    slow.
+    """
     responses = ResponseTimes()
     now = start
     while now < start + 35:

@@ -32,6 +32,7 @@ def warnings(stage: Stage) -> list[str]:
 
 
 def test_status_warns_once_the_database_reaches_80_percent_of_its_quota() -> None:
+    """The quota is 1000 MiB, and each pair is the file's size and its part in use, in MiB."""
     assert warnings(cluster_with_sizes([(799, 700)])) == []
     [warning] = warnings(cluster_with_sizes([(800, 700)]))
     assert warning == (
@@ -41,6 +42,7 @@ def test_status_warns_once_the_database_reaches_80_percent_of_its_quota() -> Non
 
 
 def test_the_quota_warning_clears_when_the_database_shrinks() -> None:
+    """The quota is 1000 MiB, and the file shrinks from 900 to 500 MiB, with 500 MiB in use."""
     assert warnings(cluster_with_sizes([(900, 500), (500, 500)])) == []
 
 
@@ -50,6 +52,7 @@ def test_the_nospace_alarm_replaces_the_quota_warning() -> None:
 
 
 def test_nothing_is_defragmented_unless_auto_defrag_is_enabled() -> None:
+    """For a minute, the file has 900 MiB of the 1000 MiB quota, and only 100 MiB are in use."""
     assert not any(
         isinstance(command, Defragment)
         for command in cluster_with_sizes([(900, 100)] * 6).issued_commands
@@ -85,12 +88,17 @@ OUTLOOKS = {
 
 @pytest.mark.parametrize("case", OUTLOOKS)
 def test_the_warning_estimates_the_time_until_the_database_is_full(case: str) -> None:
+    """Each case has (file size, part in use) in MiB for every 10 s, and the expected forecast.
+
+    The quota is 1000 MiB.
+    """
     sizes, outlook = OUTLOOKS[case]
     [warning] = warnings(cluster_with_sizes(sizes))
     assert outlook in warning
 
 
 def test_the_database_growth_estimate_is_reset_when_the_scheduler_restarts() -> None:
+    """The database has grown steadily to 82 % of its quota when a new scheduler takes over."""
     stage = cluster_with_sizes([(n, n) for n in RISE])
     stage.play("""\
         start

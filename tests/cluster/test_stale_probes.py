@@ -22,6 +22,10 @@ def model_after_probes(model, revision, answered_at, now):
 
 
 def test_only_later_answers_show_that_revisions_are_lost():
+    """A quorum reports revision 13 at 10.0 s, and then all members' answers have only 12.
+
+    Answers from before 10.0 s prove nothing.  Later ones save 13 as the lost revision.
+    """
     model = model_after_probes(
         subscribed_model(record_with_members(1, 2, 3)), 13, answered_at=10.0, now=10.0
     )

@@ -59,6 +59,10 @@ def cluster_after_failure(**details) -> Stage:
 def test_status_shows_why_a_members_previous_task_failed_while_the_next_one_starts(
     details, cause: str
 ) -> None:
+    """The task of etcd-1 has failed with these `details`, and its second task is launched.
+
+    `cause` is the error or the advice that the status must show.
+    """
     stage = cluster_after_failure(**details)
     assert "not reported on etcd-1 yet: its previous task failed" in status_line(stage)
     assert cause in status_line(stage)
@@ -68,6 +72,7 @@ def test_status_shows_why_a_members_previous_task_failed_while_the_next_one_star
 
 
 def test_the_cause_of_a_failed_bootstrap_is_shown_during_the_next_one() -> None:
+    """All members fail with the same error, and the next attempt launches etcd-4 to etcd-6."""
     stage = launched_cluster()
     for number in (1, 2, 3):
         update_task(stage, f"etcd-{number}-1", TaskState.FAILED, message=UNKNOWN_FLAG)
@@ -91,6 +96,7 @@ def test_status_shows_why_the_previous_learner_failed_while_the_next_one_starts(
 
 
 def test_a_reconciliation_update_does_not_hide_why_a_member_fails_to_start() -> None:
+    """An update without a UUID is a reconciliation response, and lacks the executor's message."""
     stage = launched_cluster()
     update_task(stage, "etcd-1-1", TaskState.STARTING, healthy=False, message=UNKNOWN_FLAG)
     update_task(
@@ -100,6 +106,10 @@ def test_a_reconciliation_update_does_not_hide_why_a_member_fails_to_start() -> 
 
 
 def test_status_suggests_likely_causes_once_a_member_has_been_starting_for_a_minute() -> None:
+    """Of three launched members, etcd-1 and etcd-2 are starting, and Mesos is silent about etcd-3.
+
+    The hints, which mention the logs, appear only after 60 s.
+    """
     stage = launched_cluster()
     stage.play("starting etcd-1 etcd-2\ntick 50")
     assert "logs" not in status_line(stage)
@@ -126,13 +136,18 @@ def test_status_reports_that_a_tasks_cni_network_is_not_supported() -> None:
 
 
 def test_status_advises_raising_the_memory_limit_after_an_oom_kill() -> None:
-    """The kill is saved in the record, so the next scheduler shows the advice, too."""
+    """The member etcd-1 was killed at 2048 MiB, and has been restarted with twice as much.
+
+    The kill is saved in the record, so the next scheduler shows the advice until the flag is
+    raised.
+    """
 
     def memory_warnings() -> list[str]:
         all_findings = findings(stage.model, assess(stage.model, stage.now), stage.now)
         return [finding.text for finding in all_findings if finding.kind is FindingKind.MEMORY]
 
     stage = cluster_after_failure(reason=MEMORY)
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("""\
         starting etcd-1-2
         running etcd-1-2 sandbox=/1

@@ -29,6 +29,11 @@ def status_after(stage: Stage, story: str) -> dict[str, Any]:
 def test_a_starved_scheduler_reports_unknown_and_forecasts_no_reseed(
     missed: str, answer: str
 ) -> None:
+    """The scheduler lacks the CPU time to read the responses of the `missed` members, for 320 s.
+
+    That exceeds the reseed timeout of 240 s.  The state goes from healthy to unknown, never to
+    down.
+    """
     stage = Stage()
     stage.play(f"given healthy\n{ALL_SERVE} starved={missed}")
     statuses = [status_after(stage, f"tick {seconds}") for seconds in (*[1] * 20, 300)]
@@ -51,6 +56,7 @@ def test_a_starved_scheduler_reports_unknown_and_forecasts_no_reseed(
     ids=["unreachable", "exited", "unhealthy", "probes fail without starvation"],
 )
 def test_a_starved_scheduler_reports_an_outage_once_it_has_evidence(evidence: str) -> None:
+    """The scheduler lacks the CPU time to read any response, and then `evidence` arrives."""
     story = f"""\
         given healthy
         {ALL_MISSED}
@@ -60,6 +66,7 @@ def test_a_starved_scheduler_reports_an_outage_once_it_has_evidence(evidence: st
 
 
 def test_starvation_does_not_end_a_reported_outage() -> None:
+    """All members refuse connections (a bare `etcd`), and then the scheduler is starved."""
     story = f"""\
         given healthy
         etcd

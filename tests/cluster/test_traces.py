@@ -59,6 +59,10 @@ def list_served_note(stage, origin=EARLIER_ORIGIN):
     [list_earlier_volume, list_completed_task, list_unacknowledged_exit, list_served_note],
 )
 def test_a_trace_blocks_an_empty_start_until_the_operator_gives_the_cluster_up(list_trace):
+    """A scheduler without a record sees a volume, a task or a note of an earlier cluster.
+
+    The block outlasts that trace, and ends only with -start-empty for that cluster's origin.
+    """
     stage = stage_after(READING_BACKUPS)
     list_trace(stage)
     stage.play("state\noutcome failed backed\ntick 1000")  # Mesos no longer shows it
@@ -73,6 +77,10 @@ def test_a_trace_blocks_an_empty_start_until_the_operator_gives_the_cluster_up(l
 
 @pytest.mark.parametrize("list_trace", [list_earlier_volume, list_completed_task, list_served_note])
 def test_the_status_advises_a_rebuild_although_an_agent_is_missing(list_trace):
+    """A new scheduler sees a trace of an earlier cluster, and the master waits for an agent.
+
+    -start-empty overrides the trace, but not the wait for that agent.
+    """
     stage = stage_after("given connected")
     list_trace(stage)
     deliver_master_state(stage, evolve(stage.model.mesos.master_state, outstanding_agents=1))
@@ -82,6 +90,7 @@ def test_the_status_advises_a_rebuild_although_an_agent_is_missing(list_trace):
 
 
 def test_a_rebuild_with_too_small_a_size_keeps_all_members_also_after_a_restart():
+    """The record of three members is deleted (`wiped`), and rebuilt with -cluster-size=1."""
     stage = stage_after("""\
         given healthy
         wiped
@@ -94,6 +103,7 @@ def test_a_rebuild_with_too_small_a_size_keeps_all_members_also_after_a_restart(
 
 
 def test_the_next_scheduler_knows_of_volumes_whose_agents_have_gone_away():
+    """Only the first of two schedulers sees an earlier cluster's volume in the master's state."""
     stage = stage_after("given connected")
     list_earlier_volume(stage)
     stage.play(f"start\n{RECONNECT}")
@@ -101,11 +111,16 @@ def test_the_next_scheduler_knows_of_volumes_whose_agents_have_gone_away():
 
 
 def test_a_framework_that_never_had_a_task_blocks_nothing():
+    """`state fw-0=` lists an earlier framework with this cluster's name, and no tasks."""
     assert bootstraps_on_offers(stage_after("given connected\nstate fw-0="))
 
 
 @pytest.mark.parametrize("flag", ["restore-from=latest", "adopt=http://old:2379"])
 def test_restoring_and_adopting_wait_beside_the_volumes_of_a_forgotten_cluster(flag):
+    """The store notes that the earlier cluster has ended, but its volume is still on an agent.
+
+    The flag takes effect only together with -start-empty for that cluster.
+    """
     stage = stage_after(f"given looking backups=yes {flag}")
     stage.feed(e.EndingsRead(origins=frozenset({EARLIER_ORIGIN})))
     list_earlier_volume(stage)
@@ -119,6 +134,10 @@ def test_restoring_and_adopting_wait_beside_the_volumes_of_a_forgotten_cluster(f
 
 
 def test_a_rebuild_replaces_a_restore_that_returning_volumes_have_blocked():
+    """-restore-from has checked its backup when an earlier cluster's volume appears.
+
+    With -rebuild-record, the volume's member is recorded as a former member (leftover) instead.
+    """
     stage = stage_after("""\
         given connected backups=yes restore-from=latest
         tick 1
@@ -134,6 +153,10 @@ def test_a_rebuild_replaces_a_restore_that_returning_volumes_have_blocked():
 
 @pytest.mark.parametrize("noted", [True, False])
 def test_a_note_keeps_the_members_of_a_record_from_before_they_served(noted):
+    """The record says that the members were only launched, and then all their tasks are gone.
+
+    Only the store's separate note shows that this cluster has served.
+    """
     stage = stage_after(f"""\
         given connected
         offers a b c
@@ -149,7 +172,12 @@ FRAMEWORK_REMOVED = "framework-refused Framework has been removed\ntick 5"
 
 
 def test_a_rebuild_restarts_the_members_of_a_removed_framework_on_their_volumes():
+    """Mesos has removed the framework fw-1, and a scheduler with -rebuild-record registers fw-2.
+
+    It restarts etcd-1 when agent a offers the volume that fw-1 created.
+    """
     flags = "role=etcd volume=512"
+    # A bare `etcd` means that no member responds to probes.
     stage = stage_after(f"""\
         given healthy {flags}
         etcd
@@ -168,6 +196,7 @@ def test_a_rebuild_restarts_the_members_of_a_removed_framework_on_their_volumes(
 
 
 def test_a_removed_framework_is_not_replaced_beside_a_running_cluster():
+    """Mesos has removed the recorded framework, and fw-2, with the same name, runs a task."""
     stage = stage_after(f"""\
         given healthy
         start run_mode=rebuild
@@ -178,6 +207,7 @@ def test_a_removed_framework_is_not_replaced_beside_a_running_cluster():
 
 
 def test_the_rebuild_flag_does_not_undo_a_later_teardown():
+    """A scheduler with -rebuild-record has already subscribed when Mesos removes its framework."""
     stage = stage_after(f"""\
         given healthy
         start run_mode=rebuild

@@ -48,7 +48,11 @@ from tests.cluster.stage import Stage
 def test_only_a_compatible_etcd_version_may_join(
     joining: str, running: str, cluster_version: str, message: str
 ) -> None:
-    """etcd checks against the cluster version, and upgrades one minor version at a time."""
+    """`joining` is the scheduler's etcd, and an empty `message` means that it may join.
+
+    etcd checks against the cluster version, and upgrades one minor version at a time.  `log`
+    reports that a member's data does not block an upgrade.
+    """
     stage = Stage()
     all_serve = (
         f"etcd etcd-1 etcd-2 etcd-3 runs={running.replace(' ', '-')} version={cluster_version}"

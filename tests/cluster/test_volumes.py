@@ -69,13 +69,19 @@ def destroyed_on_offer(
 
 
 def test_the_volume_of_a_member_that_was_replaced_is_destroyed() -> None:
-    """The resources that were reserved with it are released too."""
+    """The record has members 1 and 3, and the volume of the former etcd-2 is offered at 1 s.
+
+    The result is the destroyed volumes, and the resources that are unreserved.
+    """
     retired = with_retired_volumes(record_with_members(1, 3), 2)
     assert destroyed_on_offer(retired, 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
 
 
 def test_scheduler_state_stays_small_despite_thousands_of_volumes_on_lost_machines() -> None:
-    """A znode holds at most 1 MB.  A forgotten volume is tracked again once it is offered."""
+    """A znode holds at most 1 MB, so of 4000 retired volumes only the newest are remembered.
+
+    The forgotten volume of etcd-2 is tracked again once it is offered.
+    """
     current = record_with_members(1, 3)
     for number in range(1, 4001):
         member = make.member(number, "b", volume_size=512.0, sandbox="/s")
@@ -88,7 +94,11 @@ def test_scheduler_state_stays_small_despite_thousands_of_volumes_on_lost_machin
 
 
 def test_the_volume_of_a_recorded_member_is_never_destroyed() -> None:
-    """This includes lost members, which return to the record if a restore fails."""
+    """The volume of etcd-2 is retired and offered, but the member is still in the record.
+
+    Only its idle CPUs are unreserved.  The same holds for lost members, which return if a restore
+    fails.
+    """
     assert destroyed_on_offer(with_retired_volumes(record_with_members(1, 2, 3), 2), 1.0) == (
         [],
         ["cpus"],
@@ -98,7 +108,10 @@ def test_the_volume_of_a_recorded_member_is_never_destroyed() -> None:
 
 
 def test_without_a_quorum_no_volume_with_data_is_destroyed() -> None:
-    """The volume may have the only copy that is left."""
+    """The volume of the former etcd-2 may have the last copy, unless it is `disposable`.
+
+    The result is the destroyed volumes, and the resources that are unreserved.
+    """
     retired = with_retired_volumes(record_with_members(1, 3), 2)
     assert destroyed_on_offer(retired, 1.0, serving=False) == ([], ["cpus"])
     empty = evolve(retired, former_volumes=(evolve(retired.former_volumes[0], disposable=True),))
@@ -106,7 +119,10 @@ def test_without_a_quorum_no_volume_with_data_is_destroyed() -> None:
 
 
 def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
-    """The volume's CPUs and memory are released at once, because new members need them."""
+    """The result is the destroyed volumes and the unreserved resources when etcd-2's is offered.
+
+    The volume's CPUs are released at once, because new members need them.
+    """
     retired = with_retired_volumes(record_with_members(1), 2, 3, keep=DAY)
     assert destroyed_on_offer(retired, 1.0) == ([], ["cpus"])
     assert destroyed_on_offer(retired, DAY + 1.0) == (["etcd-2.fw"], ["cpus", "disk"])
@@ -117,7 +133,10 @@ def test_a_retained_volume_is_destroyed_after_a_day_or_on_uninstall() -> None:
 
 
 def test_a_destroyed_volume_is_forgotten_once_mesos_stops_offering_it() -> None:
-    """An agent with nothing left to offer would keep an uninstall waiting."""
+    """The destruction was requested at 10 s, and the volume is not offered again.
+
+    An agent with nothing left to offer would otherwise keep an uninstall waiting.
+    """
     retired = with_retired_volumes(record_with_members(1, 3), 2)
     destroying = evolve(
         retired,
@@ -138,7 +157,10 @@ def test_a_destroyed_volume_is_forgotten_once_mesos_stops_offering_it() -> None:
 
 
 def test_an_unrecorded_volume_is_destroyed_only_after_its_data_has_been_inspected() -> None:
-    """The agent was down when its volume should have been destroyed."""
+    """The volume of etcd-2, which the record does not know, is offered at 5 s.
+
+    It is kept for a day, and also for as long as it is a leftover, whose data has yet to be read.
+    """
     with_offered = with_unknown_volumes(
         record_with_members(1, 3), [offer_with_etcd_2_volume(record_with_members())], 5.0, DAY
     )
@@ -153,6 +175,10 @@ def test_an_unrecorded_volume_is_destroyed_only_after_its_data_has_been_inspecte
 
 
 def test_volumes_of_known_members_or_other_clusters_are_not_recorded_as_orphans() -> None:
+    """The offered volume is of etcd-2 in the cluster c.
+
+    An unchanged record is returned as it is.
+    """
     for known in (record_with_members(1, 2, 3), with_retired_volumes(record_with_members(1, 3), 2)):
         assert with_unknown_volumes(known, [offer_with_etcd_2_volume(known)], 5.0, DAY) is known
     others = record_with_members(1, cluster_name="another")
@@ -200,11 +226,12 @@ def test_a_volume_left_on_an_agent_that_was_marked_gone_is_logged_once() -> None
 
 
 def test_uninstall_waits_briefly_for_the_volumes_of_lost_agents() -> None:
-    """The host may return as a new agent and offer the volume.
+    """All agents are marked gone, but a host may return as a new agent and offer its volume.
 
-    The framework could not destroy it after its teardown.
+    The framework could not destroy that volume after the teardown.
     """
     stage = cluster_with_volumes()
+    # A bare `etcd` means that no member responds to probes.
     stage.play("""\
         operator uninstall
         tick 1
@@ -218,6 +245,7 @@ def test_uninstall_waits_briefly_for_the_volumes_of_lost_agents() -> None:
 def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
     """They appear in the status, in the history, and in the last line that -uninstall prints."""
     stage = cluster_with_volumes()
+    # A bare `etcd` means that no member responds to probes.
     stage.play(f"""\
         operator uninstall
         tick 1
@@ -243,7 +271,11 @@ def test_an_uninstall_names_the_members_and_hosts_whose_volumes_remain() -> None
 
 
 def test_an_uninstall_finishes_although_a_volume_was_removed_by_hand() -> None:
-    """The uninstall first waits, because another framework of the role may hold the offer."""
+    """Agent b makes an offer without the volume of etcd-2, which is forgotten after a timeout.
+
+    Until then, another framework of the role may hold that offer.  With no offer at all, the volume
+    stays.
+    """
     retired = evolve(with_retired_volumes(record_with_members(1, 3), 2), uninstalling=True)
     model = make.CONTROLLER.start(make.settings())
     other_resources = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
@@ -261,7 +293,10 @@ def test_an_uninstall_finishes_although_a_volume_was_removed_by_hand() -> None:
 
 
 def test_status_says_whose_reservations_leave_too_little_room() -> None:
-    """Reservations stay when Mesos removes a framework, and a new cluster would wait forever."""
+    """The only offer has just the resources that another framework, fw, has reserved.
+
+    Reservations stay when Mesos removes a framework, and a new cluster would wait forever.
+    """
     stage = Stage()
     stage.play("given connected")
     offer = offer_with_etcd_2_volume(record_with_members(1, 2, 3))
@@ -271,13 +306,14 @@ def test_status_says_whose_reservations_leave_too_little_room() -> None:
 
 
 def test_a_restore_frees_disk_space_by_releasing_only_empty_volumes() -> None:
-    """Otherwise a lost cluster could not be restored on agents with room for only one volume.
+    """All members fail, and etcd-1 and etcd-2 report that their data is gone ("for good").
 
-    The backup is verified first, because an operator might still salvage something.  Volumes with
-    data stay, because their members restart from them if the restore is abandoned.
+    Their volumes are released only after the backup is checked, and a second search finds nothing.
+    Otherwise agents with room for one volume could not take a restore.  The volume of etcd-3 stays.
     """
     stage = Stage()
     stage.play("given healthy role=etcd volume=512 backups=yes\ncatalogue 1800")
+    # `sandbox=` reports where a member's data is, so that it can restart with that data.
     stage.play("running etcd-1 etcd-2 etcd-3 sandbox=/1")
     for number, data in ((1, b'{"ended": "for good"}'), (2, b'{"ended": "for good"}'), (3, b"{}")):
         ended = make.status(f"etcd-{number}-1", TaskState.FAILED, uuid="u")

@@ -27,7 +27,10 @@ def test_status_says_why_an_agent_is_not_offered() -> None:
 
 
 def test_status_says_when_the_mesos_role_quota_blocks_the_offers_needed_to_bootstrap() -> None:
-    """The bootstrap would wait forever.  A quota that is large enough is not blamed."""
+    """Agent a offers 4 CPUs, and the quota is blamed only if that is all that is left of it.
+
+    Mesos would then never offer a second agent, so the bootstrap would wait forever.
+    """
     for cpus_left, blamed in ((4.0, True), (6.0, False)):
         stage = Stage()
         stage.play("given connected")
@@ -50,7 +53,10 @@ def cluster_lacking_a_member() -> Stage:
 
 
 def test_the_scheduler_reads_the_masters_agents_to_explain_why_it_gets_no_offers() -> None:
-    """Agents may have been drained since the start.  Their list is large, so reads are rare."""
+    """The first read comes after 30 s without an offer, and the next after about 300 s more.
+
+    Agents may have been drained since the start, but their list is large, so reads are rare.
+    """
     stage = cluster_lacking_a_member()
     read = "read the master's agents"
     assert read not in stage.play("tick 20")
@@ -68,7 +74,7 @@ def test_the_scheduler_reads_the_masters_agents_to_explain_why_it_gets_no_offers
 
 
 def test_an_agent_that_has_a_member_is_not_reported_as_too_small() -> None:
-    """More resources on that agent would not help."""
+    """Only agent d counts, because a and b already have members, and more CPUs would not help."""
     stage = cluster_lacking_a_member()
     stage.play("offers a:cpus=0.1 b:cpus=0.1 d:cpus=0.1")
     assert "waiting_for_room(excluded=1 agent excluded by cpus < 1)" in stage.lines[-1]

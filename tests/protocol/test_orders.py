@@ -45,7 +45,7 @@ def test_every_message_is_read_as_it_was_written(message: Order | Report) -> Non
 
 @pytest.mark.parametrize("number", ["NaN", "Infinity", "-Infinity", "1" + 400 * "0"])
 def test_decoding_rejects_a_message_with_a_non_finite_number(number: str) -> None:
-    """Python reads all of these as JSON."""
+    """Python's JSON parser accepts all of these, and the last one is too large for a float."""
     with pytest.raises(BadMessage, match="seconds is not a finite number"):
         decode(f'{{"type": "backup", "seconds": {number}}}'.encode())
 

@@ -9,7 +9,10 @@ LARGE = 8 * 1024**3
 
 
 def test_a_reseed_waits_longer_for_the_snapshot_of_a_large_database() -> None:
-    """Otherwise etcd would be stopped during the snapshot, and all its data would be copied."""
+    """The survivor has 8 GiB, so the reseed still waits for its snapshot after the usual 60 s.
+
+    Otherwise etcd would be stopped during the snapshot, and all its data would be copied.
+    """
     stage = Stage()
     stage.play(f"given healthy\netcd etcd-1 leader=none progress=lost db={LARGE}\ntick 2")
     stage.play("failed etcd-2 etcd-3\ntick 80")
@@ -19,7 +22,10 @@ def test_a_reseed_waits_longer_for_the_snapshot_of_a_large_database() -> None:
 
 
 def test_a_reseed_waits_longer_for_the_restore_of_a_large_database() -> None:
-    """The survivor's disk needs minutes, and there may be no other survivor to try."""
+    """The survivor etcd-1 reports an 8 GiB snapshot, stops etcd (`held`), and starts restoring.
+
+    The usual timeout is 180 s.  With this size, the scheduler gives up only after 600 to 1200 s.
+    """
     stage = Stage()
     stage.play("""\
         given healthy

@@ -38,6 +38,10 @@ def survivor_with_tail(*opening, term=BACKUP_TERM):
 
 
 def test_the_change_log_is_applied_over_a_survivors_uncommitted_writes():
+    """The only survivor has committed revision 100, and has uncommitted writes up to 105.
+
+    The scheduler has the change log up to 103 in memory, and sends the survivor what follows 100.
+    """
     stage = survivor_with_tail(
         "given healthy backups=yes change_log=10", "catalogue 60@50", "followed 103"
     )
@@ -51,7 +55,11 @@ def test_the_change_log_is_applied_over_a_survivors_uncommitted_writes():
 
 
 def test_a_backup_from_a_later_term_is_preferred_to_a_survivors_uncommitted_writes():
-    """The later leader may have given the same revisions to other writes."""
+    """The survivor's writes from 101 to 105 are uncommitted, and from an older term.
+
+    The later leader may have given the same revisions to other writes.  So the survivor fetches the
+    backup at revision 103 (`60@103`, 60 s old), which becomes the seed.
+    """
     stage = survivor_with_tail(
         "given healthy backups=yes", "catalogue 60@103", term=BACKUP_TERM - 1
     )
@@ -66,12 +74,21 @@ def test_a_backup_from_a_later_term_is_preferred_to_a_survivors_uncommitted_writ
 
 
 def test_uncommitted_writes_become_part_of_the_seed_but_not_of_the_old_clusters_backups():
+    """The only survivor has uncommitted writes up to revision 105, and the backup has 103.
+
+    The seed gets all these writes, but the scheduler prepares no upload of its snapshot.
+    """
     stage = survivor_with_tail("given healthy backups=yes", "catalogue 60@103")
     assert stage.model.record.reseed.seed_snapshot.revision == 105
     assert not any(isinstance(command, c.PrepareUpload) for command in stage.issued_commands)
 
 
 def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log():
+    """Quorum is lost, and the only survivor, etcd-3, is stopped with a snapshot at revision 100.
+
+    The change log reaches 120 in the scheduler's memory, and 130 at the backup target.  The
+    executor extends its snapshot from each place in turn.
+    """
     stage = stage_after(
         "given healthy backups=yes change_log=10", "catalogue 60@50", *HELD_SURVIVOR, "tick 0.01"
     )
@@ -86,6 +103,11 @@ def test_a_snapshot_is_extended_again_if_the_target_has_more_of_the_change_log()
 def test_a_backup_that_may_have_newer_users_is_used_only_if_it_loses_no_write(
     revision, uses_backup
 ):
+    """The change log extends the survivor's snapshot to revision 130, but cannot replay users.
+
+    The backup at revision 120 may have newer users.  The reseed restores that backup only if its
+    stored log also reaches 130 (`rebuilt`).
+    """
     stage = stage_after(
         "given healthy backups=yes change_log=10",
         "catalogue 60@120",
@@ -123,7 +145,11 @@ def rolling_back():
 def test_an_undo_backup_counts_as_the_newest_only_if_raft_cannot_replace_its_writes(
     term, only_by_name
 ):
-    """An entry that reached a quorum only in a later term is not committed yet."""
+    """A rollback backs up the stopped members, two of which have uncommitted writes from term 2.
+
+    If they are already in a later `term`, raft could still replace those writes.  The backup is
+    then marked as `leftover`, which means that it is restored only by name.
+    """
     stage = rolling_back()
     stage.play("report etcd-1 held commit=10")
     for name in ("etcd-2", "etcd-3"):
@@ -135,6 +161,11 @@ def test_an_undo_backup_counts_as_the_newest_only_if_raft_cannot_replace_its_wri
 
 @pytest.mark.parametrize("suspect", [False, True])
 def test_the_undo_of_a_rollback_does_not_rely_on_a_suspect_change_log(suspect):
+    """A rollback has taken an undo backup, and then all members stop at revision 100.
+
+    The stored change log also reaches 100.  Only if that log is marked as suspect does the rollback
+    start, and wait for, a second backup.
+    """
     stage = rolling_back()
     if suspect:
         logs = (SuspectLog(cluster_id="c1", after=50, since=backed_up.READ_AT),)

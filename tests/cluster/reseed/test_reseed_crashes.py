@@ -68,7 +68,11 @@ def outcome(record: Record) -> tuple[object, ...]:
 
 
 def test_a_reseed_uses_the_survivor_with_the_highest_commit_index() -> None:
-    """This holds whether or not its etcd can provide a snapshot."""
+    """Three of five members are dead.
+
+    etcd-4 has the commit index 10, and etcd-5 has 12.  If etcd-5 does not respond, its snapshot is
+    made from a copy of its data (COPYING).
+    """
     for responds in (True, False):
         world = cluster_without_quorum({4: 10, 5: 12}, dead=(1, 2, 3))
         world.survivors["etcd-5"].responds = responds
@@ -80,7 +84,11 @@ def test_a_reseed_uses_the_survivor_with_the_highest_commit_index() -> None:
 
 
 def test_a_reseed_has_the_same_result_if_the_scheduler_crashes_at_any_state_write() -> None:
-    """The scheduler's last save may or may not have been stored."""
+    """Each scenario runs once without a crash, and then with a crash at each save of the record.
+
+    That save may or may not have been stored.  `{4: 10}` means that etcd-4 survives with the commit
+    index 10.  The outcome is the members, the seed and its revision.
+    """
     scenarios: tuple[Callable[[], ReseedWorld], ...] = (
         lambda: cluster_without_quorum({4: 10, 5: 12}, dead=(1, 2, 3)),
         lambda: cluster_without_quorum({1: 10}, dead=(), unreachable=(2, 3)),
@@ -113,7 +121,10 @@ def _with_a_bad_disk(world: ReseedWorld) -> ReseedWorld:
 
 
 def test_a_reseed_tries_the_next_survivor_if_the_first_has_a_bad_disk() -> None:
-    """The second attempt uses a new generation."""
+    """The survivors etcd-4 and etcd-5 both have the commit index 12, and etcd-4 has a bad disk.
+
+    Each attempt uses a new generation: 2 for the failed one, and 3 for the second.
+    """
     world = _with_a_bad_disk(cluster_without_quorum({4: 12, 5: 12}, dead=(1, 2, 3)))
     assert world.run_until(is_reseeded)
     assert world.model.record.reseeds[-1].member == "etcd-5"
@@ -121,7 +132,10 @@ def test_a_reseed_tries_the_next_survivor_if_the_first_has_a_bad_disk() -> None:
 
 
 def test_a_reseed_retries_the_newest_survivor_instead_of_using_one_with_older_data() -> None:
-    """The newer copy is retried, and the message explains how to accept the loss."""
+    """The survivor etcd-4 has revision 12 and a bad disk, and etcd-5 has only revision 10.
+
+    The failure message explains how the operator can accept the loss.
+    """
     world = _with_a_bad_disk(cluster_without_quorum({4: 12, 5: 10}, dead=(1, 2, 3)))
     assert world.run_until(lambda model: model.record.reseed_failures == 2)
     assert not is_reseeded(world.model)
@@ -132,7 +146,11 @@ def test_a_reseed_retries_the_newest_survivor_instead_of_using_one_with_older_da
 @given(st.data())
 @pytest.mark.ci
 def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.DataObject) -> None:
-    """Vary the size, the members' fates, lost messages and scheduler crashes."""
+    """Vary the size, the members' fates, lost messages and scheduler crashes.
+
+    While it runs, the simulated world itself asserts that at most one cluster can serve.  The
+    assertions here add that the reseed finishes, with the newest data, if a survivor is usable.
+    """
     size = data.draw(st.sampled_from([1, 3, 5, 7]), "size")
     numbers = list(range(1, size + 1))
     fate = data.draw(
@@ -173,7 +191,11 @@ def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.Dat
 
 
 def test_no_automatic_reseed_starts_if_the_schedulers_settings_forbid_it() -> None:
-    """`proven` waits while a quorum may be alive.  auto_reseed=false waits even with proof."""
+    """Only etcd-1 survives, and the test runs far beyond the reseed timeout of 30 s.
+
+    The policy `proven` waits because the two unreachable members may be a quorum.
+    auto_reseed=False waits although both other members are dead.
+    """
     for world in (
         cluster_without_quorum(
             {1: 10}, dead=(), unreachable=(2, 3), reseed_policy=ReseedPolicy.PROVEN

@@ -62,7 +62,11 @@ def pending_changes(size: int) -> Iterator[tuple[str, Record, list[set[str]]]]:
 
 @pytest.mark.parametrize("size", [1, 3, 5, 7])
 def test_the_proof_that_no_quorum_can_form_agrees_with_brute_force(size: int) -> None:
-    """Try every size, every pending change, and every combination of member states."""
+    """Try every size, every pending membership change, and every combination of member states.
+
+    A pending change may or may not be applied, so there can be two sets of voters.  A member is
+    dead, HELD (stopped by the reseed), or NEITHER, in which case it may still serve.
+    """
     for label, record, expected in pending_changes(size):
         possible = possible_voter_sets(record)
         assert {frozenset(voter_set) for voter_set in expected} == set(possible), label
@@ -89,6 +93,10 @@ def test_a_learner_being_added_does_not_count_as_a_voter() -> None:
 
 
 def test_stopping_more_members_never_makes_a_quorum_possible_again() -> None:
+    """If the dead members (`out`) leave no quorum, stopping any other member leaves none either.
+
+    This is checked for three voters with each kind of pending membership change.
+    """
     for _, record, _ in pending_changes(3):
         possible = possible_voter_sets(record)
         names = sorted(frozenset().union(*possible))

@@ -14,6 +14,11 @@ from tests.cluster import make
 
 
 def test_a_scheduler_taking_over_uses_the_stored_member_list() -> None:
+    """This scheduler failed to claim epoch 2, and still has the `old` record in memory.
+
+    Another scheduler has reseeded meanwhile, and stored `new`.  On loading that record, this one
+    must keep the new member, and claim the next epoch.
+    """
     member = make.member(1, "a", id="0a", etcd_version="3.5.30")
     old = make.record(member, size=1, epoch=2, sequence=1, served=True)
     seed = evolve(member, generation=2, id="0b")

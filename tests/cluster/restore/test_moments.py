@@ -64,6 +64,7 @@ def status(stage: Stage) -> dict[str, Any]:
     "at", [Moment(time=TAKEN - 1), Moment(time=UNTIL + 1), Moment(revision=131)], ids=str
 )
 def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Moment) -> None:
+    """The backup has revision 50 at the time TAKEN, and its change log ends with 130 at UNTIL."""
     stage = lost_cluster()
     assert stage.model is not None
     record, answer = stage.model.record, request_restore(stage, at=at)
@@ -77,7 +78,10 @@ def test_a_point_in_time_outside_the_restorable_range_is_refused_at_once(at: Mom
 def test_status_suggests_an_earlier_revision_if_the_change_log_is_damaged(
     at: Moment,
 ) -> None:
-    """Revision 7 may be in the backup's own history."""
+    """The backup has revision 50, and its change log turns out to be intact only up to 99.
+
+    A request for revision 7 is accepted, because that may be in the backup's own history.
+    """
     stage = lost_cluster()
     assert request_restore(stage, at=at).accepted
     stage.play("tick 1")
@@ -88,6 +92,10 @@ def test_status_suggests_an_earlier_revision_if_the_change_log_is_damaged(
 
 
 def test_a_restore_dry_run_shows_the_revision_reached_by_replaying_the_change_log() -> None:
+    """The backup is 60 s old and has revision 50, and its change log reaches revision 130.
+
+    The log is replayed by default, but not if the operator names the backup.
+    """
     stage = lost_cluster()
     assert stage.model is not None
     assert "extends it to revision 130" in dry_run_of_restore(stage.model)["lines"][1]
@@ -131,6 +139,10 @@ def test_the_summary_of_a_restore_includes_its_point_in_time_and_its_warnings() 
 
 
 def test_status_shows_the_reason_for_a_restore() -> None:
+    """A rollback is requested, and the newer of two backups (60 and 7200 s old) is damaged.
+
+    The status gives the same reason while the rollback runs, and after it has finished.
+    """
     stage = Stage()
     stage.play("given healthy backups=yes\ncatalogue 60 7200")
     assert request_restore(stage, over_living=True, older=True, without_leased=True).accepted
@@ -168,6 +180,10 @@ def test_status_shows_the_reason_for_a_restore() -> None:
 
 
 def test_an_ambiguous_time_fails_the_restore_of_a_new_cluster() -> None:
+    """The flags name a time that occurs twice, so the settings carry a `refusal`.
+
+    The scheduler starts without a record and gets offers, but checks no backup and adds no member.
+    """
     stage = Stage()
     stage.play("start backups=yes restore-from=latest")
     assert stage.model is not None
@@ -204,7 +220,11 @@ LOCKED_OUT = "if root's password has changed since then, the scheduler is locked
 def test_the_dry_run_warns_if_a_restore_would_bring_back_outdated_etcd_users(
     former: Users | None, warning: str
 ) -> None:
-    """Root's password was changed at revision 100."""
+    """Root's password was changed at revision 100, between the `old` and the `new` backup.
+
+    `Users` has etcd's auth revision (0 if unknown) and whether authentication is enabled.  The dry
+    run warns only about restores that start from the old backup.
+    """
     stage = lost_cluster()
     old = evolve(backed_up.manifest(backed_up.name_at(60), 60), revision=50, users=former)
     new = evolve(backed_up.manifest(backed_up.name_at(30), 30), revision=100, users=Users(5, True))

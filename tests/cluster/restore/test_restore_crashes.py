@@ -60,7 +60,11 @@ def outcome(record: Record) -> tuple[object, ...]:
 
 
 def test_a_restore_has_the_same_result_if_the_scheduler_crashes_at_any_state_write() -> None:
-    """The scheduler's last save may or may not have been stored."""
+    """Each scenario runs once without a crash, and then with a crash at each save of the record.
+
+    That save may or may not have been stored.  `{10.0: True}` is an intact backup that is 10 s old.
+    The outcome is the restored backup, its revision and the number of members.
+    """
     scenarios = (
         partial(cluster_to_restore, {10.0: True, 20.0: True}, AUTO),
         partial(
@@ -95,7 +99,10 @@ def test_a_restore_has_the_same_result_if_the_scheduler_crashes_at_any_state_wri
 
 
 def test_a_damaged_newest_backup_fails_the_restore_by_default() -> None:
-    """The record names the refused backup, and the next scheduler does not retry it."""
+    """The backup that is 10 s old is damaged, and the one that is 20 s old is intact.
+
+    The record names the refused backup, and the next scheduler does not retry it.
+    """
     world = cluster_to_restore({10.0: False, 20.0: True}, AUTO)
     assert world.run_until(has_ended)
     record = world.model.record
@@ -112,7 +119,11 @@ def test_a_damaged_newest_backup_fails_the_restore_by_default() -> None:
 def test_a_restore_under_random_faults_uses_an_intact_backup_or_gives_up(
     data: st.DataObject,
 ) -> None:
-    """Inject lost messages, failed launches, bad disks, damaged backups and crashes."""
+    """Inject lost messages, failed launches, bad disks, damaged backups and crashes.
+
+    `backups` maps each age to whether that backup is intact.  `older` allows falling back to an
+    older one.  The cluster is either `lost`, or new and to be created from a backup.
+    """
     older, lost = data.draw(st.booleans(), "older"), data.draw(st.booleans(), "lost")
     ages = data.draw(st.lists(st.integers(1, 50), unique=True, max_size=3), "ages")
     backups = {float(age): data.draw(st.integers(0, 2)) > 0 for age in ages}
@@ -140,7 +151,10 @@ def test_a_restore_under_random_faults_uses_an_intact_backup_or_gives_up(
 
 
 def test_a_restore_that_keeps_failing_stops_at_the_attempt_limit() -> None:
-    """The waits grow, and a new scheduler does not reset the count."""
+    """The waits double from 10 s up to 600 s, and a new scheduler does not reset the count.
+
+    That scheduler takes over after three of the eight attempts.
+    """
     world = cluster_to_restore({10.0: True}, AUTO)
     world.next_operation_fails = lambda: True
     assert world.run_until(
@@ -157,7 +171,10 @@ def test_a_restore_that_keeps_failing_stops_at_the_attempt_limit() -> None:
 
 
 def test_a_restore_waits_for_a_scheduler_that_has_etcdutl() -> None:
-    """The restore does not fail, and the status names the missing tool."""
+    """The first scheduler has no `restorer`, and the second one has etcdutl.
+
+    The restore does not fail meanwhile, and the status names the missing tool.
+    """
     world = cluster_to_restore({10.0: True}, RestoreSettings(source=Source()), lost=False)
     with_etcdutl = world.settings
     world.settings = evolve(with_etcdutl, artifacts=evolve(with_etcdutl.artifacts, restorer=None))
