@@ -63,9 +63,10 @@ def test_endpoints_exclude_learners_and_members_that_never_started() -> None:
 def test_a_loopback_client_url_is_never_used_as_an_endpoint(
     advertised: str, reported: dict[str, str], expected: str
 ) -> None:
-    """etcd advertises http://localhost:2379 by default.
+    """etcd advertises localhost by default, where a proxy would connect to itself.
 
-    At that address a proxy, or a front that syncs the member list, would connect to itself.
+    `reported` has the scheduler's URLs by member ID.  Without one, the host of the peer URL
+    (10.0.0.1) is used.  `as_listed` is whether etcd's own URLs were kept.
     """
     original = Cluster.of(listing(listed(1, client_urls=tuple(advertised.split())), listed(2)))
     result = original.reached_at(reported)
@@ -83,16 +84,19 @@ def test_discovery_uses_only_the_urls_of_the_clusters_running_tasks_and_its_sche
         task(2, TaskState.STAGING),
         task(3, TaskState.UNREACHABLE),
         task(4, cluster="another"),
-        task(5, token="c-fw-0-1"),
+        task(5, token="c-fw-0-1"),  # of framework fw-0, not fw-1
     )
     view = build_master_view([framework(*tasks)], "c")
-    assert view.admin_urls == ("http://10.0.0.9:23400",)
+    assert view.admin_urls == ("http://10.0.0.9:23400",)  # the framework's web UI link
     [url] = view.client_urls
     assert url == "http://" + task(1).labels["etcd-mesos/host"] + ":31001"
 
 
 def test_members_that_are_migrating_to_tls_are_reached_over_http() -> None:
-    """The client may have no certificate yet, and no scheduler may be available."""
+    """The label "certified" marks a member that has a certificate, but still accepts plain HTTP.
+
+    The client may have no certificate yet, and no scheduler may be available.
+    """
     [url] = build_master_view([framework(task(1, certified="true"))], "c").client_urls
     assert url.startswith("http://")
 
@@ -119,6 +123,7 @@ def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has
 
 
 def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_stats() -> None:
+    """`stats()` is a /stats body with cluster `ID`, one member, and "nothing" as its `why`."""
     assert parse_announcement(stats(), "c") == Announcement(
         cluster_id=ID, client_urls=("http://10.0.0.1:31001",), status_message="nothing"
     )
@@ -171,7 +176,11 @@ LISTS = st.lists(
 def test_only_the_current_cluster_is_ever_chosen(
     lists: list[MemberList], current_id: str, last_found_id: str
 ) -> None:
-    """If the current cluster is unknown, all responses must come from the same cluster."""
+    """`current_id` is the announced cluster, or "" if unknown: then all responses must agree.
+
+    A failure may mark the last cluster found as `outdated` only if another cluster is current, or
+    if no response is from that last one.
+    """
     ids = {member_list.cluster_id for member_list in lists}
     responses = MemberResponses(lists=lists, failures=["x: no"])
     refused: NotFound | None = None
@@ -199,7 +208,10 @@ def test_a_reseeded_cluster_is_not_used_until_the_scheduler_reports_its_id() -> 
 
 
 def test_surviving_members_of_a_former_cluster_are_not_used() -> None:
-    """An announcement outdates the former cluster, even if the new one does not respond."""
+    """The scheduler has announced `OTHER_ID`, but only the former cluster, `ID`, responds.
+
+    `outdated` tells the clients to leave the former cluster nonetheless.
+    """
     responses = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
     with pytest.raises(NotFound) as caught:
         choose_cluster(responses, current_id=OTHER_ID, last_found_id=ID)

@@ -77,10 +77,15 @@ class CountingSite(FakeSite):
 
 
 def test_members_are_added_and_removed_without_a_request_to_etcd():
+    """The finder has found the cluster, and the proxy's own checks of the members pass.
+
+    It then follows the scheduler's announcements alone.  `voters` runs a lookup.
+    """
     site = CountingSite()
     for numbers in ([1, 2, 3], [1, 2, 3, 4], [2, 3, 4]):
         site.announce_voters(*numbers)
         assert site.voters() == numbers
+    # The first announced member is now member 2.
     for corrupt, numbers in ((True, [3, 4]), (False, [2, 3, 4])):
         site.responses[ADMIN_URL]["members"][0]["corrupt"] = corrupt
         assert site.voters() == numbers
@@ -88,6 +93,11 @@ def test_members_are_added_and_removed_without_a_request_to_etcd():
 
 
 def test_a_voter_stays_if_only_etcd_lists_it_or_the_scheduler_is_still_recovering():
+    """The scheduler announces members 1 to 3, but etcd lists member 4 too.
+
+    `members_serve` is the result of the proxy's own checks: only when it is False does the lookup
+    ask etcd.
+    """
     site = CountingSite()
     site.serve(ID, 1, 2, 3, 4)
     site.finder.members_serve = False
@@ -99,6 +109,10 @@ def test_a_voter_stays_if_only_etcd_lists_it_or_the_scheduler_is_still_recoverin
 
 
 def test_a_voters_url_changes_only_once_etcd_lists_the_new_one():
+    """The scheduler announces member 1's https:// URL before that member has it.
+
+    The finder asks etcd until members 2 and 3 list the new URL, and then only the scheduler again.
+    """
     site = CountingSite()
     site.responses[ADMIN_URL]["members"][0]["clientURL"] = "https://10.0.0.1:31001"
     for _ in range(3):
@@ -113,6 +127,10 @@ def test_a_voters_url_changes_only_once_etcd_lists_the_new_one():
 
 
 def test_members_are_not_queried_while_the_scheduler_reports_that_they_have_no_quorum():
+    """Both the proxy's own checks (`members_serve`) and the scheduler say that no member serves.
+
+    All lookups then fail (None), without a request to the members or the master.
+    """
     site = CountingSite()
     site.finder.members_serve = False
     site.responses[ADMIN_URL]["healthy"] = 0
@@ -121,6 +139,11 @@ def test_members_are_not_queried_while_the_scheduler_reports_that_they_have_no_q
 
 
 def test_without_a_scheduler_proxies_read_only_their_framework_and_at_different_times():
+    """60 proxies, each with its own random seed, look up the cluster once a second for 300 s.
+
+    "framework" counts the master's reads by framework ID, which back off to about 30 s apart.  No
+    second may have reads from half of the proxies.
+    """
     sites = [CountingSite(seed) for seed in range(60)]
     for site in sites:
         site.stop_scheduler()
@@ -132,6 +155,10 @@ def test_without_a_scheduler_proxies_read_only_their_framework_and_at_different_
 
 
 def test_a_scheduler_that_takes_over_at_another_address_is_found_without_a_search():
+    """A search by name lists all agents, which is costly with 10,000 of them.
+
+    A read of the known framework, which comes within 7 s, is enough to learn the new address.
+    """
     site = CountingSite(agents=10_000)
     site.stop_scheduler()
     site.framework_fields |= {"active": True, "webui_url": OTHER_ADMIN_URL}
@@ -142,22 +169,24 @@ def test_a_scheduler_that_takes_over_at_another_address_is_found_without_a_searc
 
 
 def test_a_new_member_is_found_without_a_scheduler():
+    """Member 4 replaces member 3.  The master's tasks show that, so the finder asks etcd again."""
     site = CountingSite()
     site.stop_scheduler()
     site.launch(3, state=TaskState.KILLED)
     site.launch(4)
     site.serve(ID, 1, 2, 4)
-    site.clusters_found(7)
+    site.clusters_found(7)  # the master is read within 7 s
     assert site.voters() == [1, 2, 4]
 
 
 def test_a_reseeded_cluster_is_found_while_the_former_one_passes_the_checks():
+    """The proxy's checks of cluster `ID` pass, so only the master's tasks can show generation 2."""
     site = CountingSite()
     site.stop_scheduler()
     site.clusters_found()
     site.launch(4, 5, generation=2)
     site.serve(OTHER_ID, 4, 5)
-    assert site.clusters_found(46) == [ID, OTHER_ID]
+    assert site.clusters_found(46) == [ID, OTHER_ID]  # reads are at most 45 s apart
 
 
 @pytest.mark.parametrize(
@@ -167,12 +196,17 @@ def test_a_reseeded_cluster_is_found_while_the_former_one_passes_the_checks():
 def test_a_reinstalled_cluster_is_found_but_a_large_mesos_is_rarely_searched(
     agents, admin_url, seconds
 ):
+    """A search by name lists all agents, so with 10,000 of them, searches are 250 to 750 s apart.
+
+    A scheduler at the old address reveals the new framework's ID without a search.  `seconds` is
+    the time allowed to find the new cluster.
+    """
     site = CountingSite(agents=agents)
     site.stop_scheduler()
     site.stop(1, 2, 3)
     site.finder.members_serve = False
     site.framework_fields["name"] = "uninstalled"
-    site.clusters_found(1000)
+    site.clusters_found(1000)  # one lookup a second
     assert site.request_counts()["search"] <= (4 if agents > 5 else 200)
     site.framework_fields = {"id": "fw-2", "webui_url": admin_url}
     site.launch(1, 2, 3)
@@ -198,6 +232,11 @@ def time_out(site):
     ("error", "shortest", "longest"), [(refuse, 1, 3), (report_overload, 8, 24), (time_out, 8, 26)]
 )
 def test_proxies_back_off_from_an_overloaded_scheduler(error, shortest, longest):
+    """`error` makes every request to the scheduler fail.
+
+    `shortest` and `longest` are in seconds.  Retries are about 2 s apart after a refusal, and 16 s
+    after a sign of overload, varied by up to half.  A timeout adds its own 2 s.
+    """
     site = CountingSite()
     site.scheduler_error = error
     assert site.clusters_found(300) == [ID]

@@ -48,6 +48,10 @@ def parse_blocks(blocks: list[bytes], depth: int) -> Any:
 def test_any_document_round_trips_at_any_depth_and_block_size(
     document: Any, depth: int, size: int, indent: int | None, ascii_only: bool
 ) -> None:
+    """The parser reports the values at `depth` one by one, and `parse_blocks` reassembles them.
+
+    Below the key "deeper", it goes two levels further.
+    """
     if isinstance(document, dict):
         document = {**document, "deeper": document}
     text = json.dumps(document, indent=indent, ensure_ascii=ascii_only)

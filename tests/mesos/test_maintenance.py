@@ -22,7 +22,7 @@ def parse_schedule(body: bytes) -> tuple[MachineWindow, ...]:
 
 
 def test_a_maintenance_schedule_is_parsed_into_a_window_for_each_machine() -> None:
-    """A window without a duration never ends."""
+    """Both windows start at 60 s.  `HOUR` lasts 3600 s, and `FOREVER` has no duration."""
     windows = [
         {"machine_ids": [{"hostname": "node1", "ip": "10.0.0.1"}], "unavailability": HOUR},
         {"machine_ids": [{"hostname": "node2"}, {"ip": "10.0.0.3"}], "unavailability": FOREVER},

@@ -45,7 +45,10 @@ def framework(name: str = "etcd-c", **changes: Any) -> dict[str, Any]:
 
 
 def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
-    """An inactive agent counts as registered only if an operator has deactivated it."""
+    """An inactive agent counts as registered only if an operator has deactivated it.
+
+    The outstanding agents are the recovered ones, which have not registered again yet.
+    """
     drained = {"id": "S5", "active": False, "deactivated": True}
     disconnected = {"id": "S1", "active": False, "deactivated": False}
     state = parse_state(
@@ -77,13 +80,18 @@ def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
 def test_agents_that_the_master_never_offers_are_listed_with_the_reason(
     agent: dict[str, Any], role: str, reason: str
 ) -> None:
+    """`role` is the framework's role, and a `reason` of "" means that the agent is offered.
+
+    Reservations withhold an agent only if nothing is unreserved, and none is for `role` or a parent
+    of it.
+    """
     parser = StateParser("etcd-c", role)
     parser.feed(json.dumps({"slaves": [{"id": "S0", **agent}], "frameworks": []}).encode())
     assert parser.result().withheld == ({"S0": reason} if reason else {})
 
 
 def test_the_remaining_quota_is_the_roles_limit_minus_its_consumption() -> None:
-    """Mesos ignores the quotas of parent roles."""
+    """Mesos ignores the quotas of parent roles, so "db/etcd" has no limit, which gives {}."""
     quota = {"limit": {"cpus": 4.0, "mem": 900.0}, "consumed": {"cpus": 1.0, "disk": 9.0}}
     roles = [{"name": "db", "quota": quota}, {"name": "db/etcd", "quota": {"limit": {}}}]
     for role, remaining in {"db": {"cpus": 3.0, "mem": 900.0}, "db/etcd": {}, "new": {}}.items():
@@ -93,6 +101,7 @@ def test_the_remaining_quota_is_the_roles_limit_minus_its_consumption() -> None:
 
 
 def test_frameworks_that_are_completed_or_have_another_name_are_ignored() -> None:
+    """`framework()` is named "etcd-c" by default, and its ID is "id of" plus its name."""
     state = parse_state(
         {
             "slaves": [],
@@ -185,6 +194,7 @@ def test_a_malformed_task_list_is_rejected_not_read_as_empty(body: bytes) -> Non
 
 
 def test_a_removed_framework_is_unrelated_only_if_it_has_another_name() -> None:
+    """`framework()` is named "etcd-c" by default, and its ID is "id of" plus its name."""
     completed = [framework(), framework("other")]
     state = parse_state(
         {"slaves": [], "frameworks": [], "completed_frameworks": completed}, "etcd-c"

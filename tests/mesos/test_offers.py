@@ -38,7 +38,10 @@ def offer_json(**changes: Any) -> dict[str, Any]:
 
 
 def test_an_offers_ids_address_resources_attributes_and_domain_are_parsed() -> None:
-    """Attributes of every type are converted to text."""
+    """`offer_json()` has a text, a scalar, a ranges and a set attribute, which all become text.
+
+    The address is the IP address in the offer's URL.
+    """
     offer = Offer.from_json(offer_json())
     assert (offer.id, offer.agent_id, offer.hostname) == ("o-1", "S0", "node1")
     assert offer.address == "10.0.0.1"
@@ -48,7 +51,10 @@ def test_an_offers_ids_address_resources_attributes_and_domain_are_parsed() -> N
 
 
 def test_the_address_falls_back_to_the_hostname() -> None:
-    """An offer need not have a URL, attributes or a domain."""
+    """An offer need not have a URL, attributes or a domain.
+
+    Its hostname is "node1", which is also used if the URL has no IP address.
+    """
     bare = {k: v for k, v in offer_json().items() if k not in ("url", "attributes", "domain")}
     offer = Offer.from_json(bare)
     assert (offer.address, offer.attributes, offer.region) == ("node1", {}, "")

@@ -68,6 +68,7 @@ def usable_ports(resources: list[Resource]) -> set[int]:
 def test_take_scalar_takes_the_exact_amount_of_usable_resources_or_raises(
     resources: list[Resource], wanted: int
 ) -> None:
+    """`wanted` is in thousandths of a CPU.  Revocable resources and volumes are not `usable`."""
     plain = [r for r in resources if r.usable]
     if thousandths(plain, "cpus") < wanted:
         with pytest.raises(ValueError, match="cpus wanted"):

@@ -26,6 +26,11 @@ def test_every_mesos_task_state_belongs_to_exactly_one_category() -> None:
 def test_mesos_task_states_are_correctly_classified_as_dead_or_unreachable(
     state: TaskState,
 ) -> None:
+    """A task is dead if it has ended (`DEAD`) or was never accepted (`REFUSED`).
+
+    The two GONE states (`PRESUMED_GONE`) are an exception: no exit was observed, so they count as
+    unreachable, like UNREACHABLE, LOST and UNKNOWN (`MAY_RUN`).
+    """
     status = TaskStatus(task_id="t", state=state)
     assert (status.dead, status.unreachable) == (
         state in (*DEAD, *REFUSED) and state not in PRESUMED_GONE,
@@ -37,7 +42,11 @@ def test_mesos_task_states_are_correctly_classified_as_dead_or_unreachable(
 def test_a_task_reported_gone_counts_as_dead_only_once_confirmed(
     state: TaskState,
 ) -> None:
-    """A uuid shows that the agent sent the status.  A silent member confirms it as well."""
+    """The master may report GONE or GONE_BY_OPERATOR while the task still runs.
+
+    A uuid shows that the agent sent the status.  `confirmed` means that the member does not respond
+    either.
+    """
     status = TaskStatus(task_id="t", state=state)
     assert status.terminal
     assert not status.dead
@@ -46,7 +55,7 @@ def test_a_task_reported_gone_counts_as_dead_only_once_confirmed(
 
 
 def test_an_unknown_unreachable_or_lost_task_does_not_count_as_dead() -> None:
-    """A task that the master cannot confirm may still run (invariant 6)."""
+    """A task that the master cannot confirm may still run."""
     for state in (TaskState.UNKNOWN, TaskState.UNREACHABLE, TaskState.LOST):
         assert not TaskStatus(task_id="t", state=state).dead
 

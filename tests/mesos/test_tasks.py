@@ -25,6 +25,7 @@ def member_task() -> Task:
 
 
 def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
+    """`member_task()` has the default amounts, and the offer's two lowest ports."""
     info = task_info(member_task(), "fw-1")
     sums: dict[str, float] = {}
     for part in (*info["resources"], *info["executor"]["resources"]):
@@ -39,6 +40,10 @@ def test_task_and_executor_resources_add_up_to_the_configured_amounts() -> None:
 
 
 def test_executor_info_fetches_the_executor_and_etcd_and_says_where_to_get_etcdutl() -> None:
+    """`member_task()` is the first task of etcd-1, whose settings have etcdutl at http://x/u.
+
+    That tool is only named in the environment, and Mesos does not fetch it.
+    """
     executor = task_info(member_task(), "fw-1")["executor"]
     assert executor["type"] == "CUSTOM"
     assert executor["framework_id"] == {"value": "fw-1"}
@@ -64,6 +69,7 @@ def test_the_command_names_a_user_only_if_one_is_configured() -> None:
 
 
 def test_the_kill_policy_and_the_executor_get_the_same_grace_period() -> None:
+    """15 s is the default grace period of the settings."""
     info = task_info(member_task(), "fw-1")
     assert info["kill_policy"]["grace_period"] == {"nanoseconds": 15 * 10**9}
     assert info["executor"]["shutdown_grace_period"] == {"nanoseconds": 15 * 10**9}
@@ -78,13 +84,14 @@ def test_only_the_peer_port_is_published_with_protocol_tcp() -> None:
 
 
 def test_the_tasks_data_holds_the_member_spec() -> None:
+    """`member_task()` launches etcd-1 as the only member, with the option --snapshot-count=7."""
     task = member_task()
     info = task_info(task, "fw-1")
     spec = MemberSpec.from_json(base64.b64decode(info["data"]))
     assert spec.name == "etcd-1"
     assert spec.options == ("--snapshot-count=7",)
     assert spec.initial_cluster == f"etcd-1={spec.peer_url}"
-    assert spec.token == "c-fw-1-1"
+    assert spec.token == "c-fw-1-1"  # the cluster's name, the framework ID and the generation
     assert (spec.peer_port, spec.client_port) == (31000, 31001)
 
 
@@ -103,6 +110,7 @@ def test_a_task_info_is_serializable_as_json() -> None:
 
 
 def test_initial_cluster_lists_every_members_peer_url_in_order() -> None:
+    """`make.member(n, agent)` is etcd-n, whose peer address is 10.0.0.n:31000."""
     members = [make.member(1, "a"), make.member(2, "b", scheme="https")]
     assert initial_cluster(members) == "etcd-1=http://10.0.0.1:31000,etcd-2=https://10.0.0.2:31000"
 

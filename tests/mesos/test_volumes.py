@@ -59,6 +59,10 @@ def offer_with_disks(*disks: Resource) -> Offer:
 
 
 def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None:
+    """`SETTINGS` ask for 512 MB of memory and a volume of 1024 MB, in the framework "fw".
+
+    A claim is the label that ties reserved resources to one member.
+    """
     (placement,) = choose_placements([offer_with_disks(scalar("disk", 4096.0))], 1, SETTINGS)
     member = new_member(placement, 1, 1, SETTINGS)
     task = server_task(member, placement, RECORD, SETTINGS)
@@ -68,6 +72,7 @@ def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None
     assert all(claim_of(resource) == RECORD.claim_of("etcd-1") for resource in reserved)
     # The next offer contains the same resources.
     next_offer = offer(*(Resource.from_json(resource.to_json()) for resource in reserved))
+    # No new member fits on them, even without a volume.
     assert choose_placements([next_offer], 1, evolve(SETTINGS, volumes=None)) == ()
     restart = restart_placement([next_offer], member, SETTINGS, RECORD.claim_of("etcd-1"))
     assert restart is not None
@@ -104,7 +109,11 @@ def test_a_member_restarts_on_its_reservation_and_no_other_can_take_it() -> None
 def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_disk(
     kind: VolumeType, disks: list[Resource], size: float | None
 ) -> None:
-    """A MOUNT disk is always taken whole."""
+    """`SETTINGS` need 256 MB for the sandbox and 1024 MB for the volume.
+
+    A `size` of None means that the offer does not fit.  A MOUNT disk is always taken whole, and one
+    from a CSI plugin is never used.
+    """
     volumes = evolve(SETTINGS.volumes, type=kind)
     placements = choose_placements([offer_with_disks(*disks)], 1, evolve(SETTINGS, volumes=volumes))
     assert [placement.volume.amount for placement in placements if placement.volume] == (
@@ -124,6 +133,12 @@ def test_placement_requires_a_disk_of_the_volumes_type_in_addition_to_sandbox_di
     ],
 )
 def test_a_forgotten_volume_is_created_only_on_its_former_disk(kind, saved, offered, chosen):
+    """The member's volume was on the disk /own, and Mesos has forgotten it.
+
+    `saved` is whether the record names that disk.  If not, only a single PATH disk is safe to
+    assume, because a MOUNT disk could be another framework's.  None means no placement.
+    """
+
     def with_disks(*roots):
         sources = ({"type": kind.upper(), kind: {"root": root}} for root in roots)
         disks = (scalar("disk", 1024.0, disk={"source": source}) for source in sources)

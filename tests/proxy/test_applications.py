@@ -90,6 +90,10 @@ def test_proxy_supports_watch_progress_leases_large_values_and_authentication(
 
 
 def test_only_the_watches_on_a_member_without_a_leader_are_closed(proxied_etcd):
+    """The test opens watches through the proxy until it has one on each of the three members.
+
+    Then it cuts one follower off from its peers.  The other two watches must see every later write.
+    """
     etcd, front = proxied_etcd
     follower = next(member for member in etcd.members if member is not etcd.leading())
     with ExitStack() as stack:
@@ -138,7 +142,11 @@ def channels_by_member(etcd, front, stack):
 def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock_does_not(
     proxied_etcd,
 ):
-    """A busy machine may need several attempts, as the proxy must see both terms and the exit."""
+    """Two puts go through the followers just after the leader is killed, while a lock is waiting.
+
+    The proxy must fail the puts with etcd's timeout error, and log that.  A busy machine may need
+    several attempts, as the proxy must see both terms and the exit.
+    """
     etcd, front = proxied_etcd
 
     def attempt():
@@ -148,8 +156,9 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
             kv, key = rpc.KVStub(followers[0]), os.urandom(8)
             holder = kv.Put(rpc.PutRequest(key=key + b"/holder"), LIMIT)
             lock = followers[0].unary_unary("/v3lockpb.Lock/Lock")
-            waiting = lock.future(b"\x0a\x08" + key, LIMIT)
+            waiting = lock.future(b"\x0a\x08" + key, LIMIT)  # a LockRequest for `key`
             read = partial(kv.Range, rpc.RangeRequest(key=key), LIMIT)
+            # The lock request writes its own key, and then waits for the holder's to be deleted.
             until(lambda: waiting.done() or read().header.revision > holder.header.revision)
 
             logged = front.output_so_far().count(FAILED_WRITES)
@@ -172,6 +181,10 @@ def test_writes_that_a_killed_leader_has_lost_get_etcds_error_but_a_waiting_lock
 
 
 def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(proxied_etcd):
+    """A paused leader may still forward these writes, so the proxy must not fail them itself.
+
+    It would log `FAILED_WRITES` if it did.
+    """
     etcd, front = proxied_etcd
     with ExitStack() as stack:
         channels, leader = channels_by_member(etcd, front, stack)
@@ -191,6 +204,10 @@ def test_the_writes_that_a_paused_leader_holds_are_left_to_etcd(proxied_etcd):
 
 
 def test_without_an_etcd_binary_the_proxy_listens_before_it_finds_a_cluster(tmp_path):
+    """The PATH has every program except etcd, so the proxy must choose its built-in tcp front.
+
+    No master is running, so a client is accepted, waits for 1 s, and is disconnected.
+    """
     for folder in os.get_exec_path():
         for program in Path(folder).glob("*"):
             if program.name != "etcd" and not (tmp_path / program.name).is_symlink():
@@ -237,6 +254,10 @@ def check_until():
 def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
     tmp_path, check_until, version, users
 ):
+    """`check_until` checks a URL, expecting a member ID, until the result has the given condition.
+
+    It returns all results.  With two members, freezing the leader costs the follower its quorum.
+    """
     with etcd_cluster(version, 2, tmp_path, "--election-timeout=2000") as etcd:
         leader = etcd.leading()
         [follower] = set(etcd.members) - {leader}
@@ -244,6 +265,7 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
         if users:
             enable_users(version, url, "root:secret")
         check_until(url, member_id, Condition.SERVING)
+        # The ID "1" is not that of the member at this address.
         assert (
             f"{member_id} now has this address" in check_until(url, "1", Condition.DOWN)[-1].reason
         )
@@ -267,6 +289,10 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_health_checks_distinguish_a_hung_disk_from_a_late_response(tmp_path, check_until, version):
+    """`check_until` checks the member until it has the given condition, and returns all results.
+
+    A member that cannot store a log entry is STUCK.  One that completes a read late is BUSY.
+    """
     if blocker := slow_disk_blocker():
         pytest.skip(blocker)
     with etcd_cluster(version, 3, tmp_path) as etcd:

@@ -43,31 +43,40 @@ def front_exited(run: int, status: int = 0) -> Event:
 
 
 def test_no_proxy_process_is_started_until_a_cluster_is_found() -> None:
+    """The front is the etcd process that clients connect to.  `send_event` returns the commands."""
     driver = ProxyDriver(SYNCING_FRONT)
     assert driver.send_event(TimerFired()) == (w.FindCluster(),)
     assert driver.send_event(w.ClusterNotFound(why="no framework", outdated=False)) == ()
     assert driver.model.lookup_failure == "no framework"
-    assert driver.wake_at == driver.now + 0.5
+    assert driver.wake_at == driver.now + 0.5  # the retry interval of a failed lookup
     assert driver.send_event(TimerFired(), 0.5) == (w.FindCluster(),)
 
 
 def test_a_proxy_process_with_auto_sync_keeps_running_while_members_change_one_by_one() -> None:
+    """The front starts with members 1 to 3, and each lookup shares a member with the previous one.
+
+    The front can therefore learn the new list itself, and gets no signal to stop.
+    """
     driver = serving_driver(SYNCING_FRONT)
     for numbers in ((2, 3), (2, 3, 4), (3, 4, 5), (4, 5, 6)):
         assert sent_signals(driver.find_cluster(*numbers)) == []
 
 
 def test_a_proxy_process_with_auto_sync_is_restarted_if_all_members_change_at_once() -> None:
-    """None of the members that the front could sync from is left."""
+    """The front runs for members 1 to 3, so none of the members that it could sync from is left."""
     assert sent_signals(serving_driver(SYNCING_FRONT).find_cluster(4, 5, 6)) == [signal.SIGTERM]
 
 
 def test_the_gateway_replaces_grpc_proxy_when_authentication_is_enabled() -> None:
-    """grpc-proxy would merge watches.  Once auth is disabled, it returns at the next restart."""
+    """grpc-proxy would merge the watches of different users.
+
+    Once authentication is off, it returns at the next restart.  `find_cluster` reports the given
+    members, without authentication.
+    """
     driver = serving_driver(evolve(SYNCING_FRONT, kind_with_auth=FrontKind.GATEWAY))
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     assert sent_signals(driver.send_event(with_users)) == [signal.SIGTERM]
-    [start] = start_commands(driver.send_event(front_exited(1, -15)))
+    [start] = start_commands(driver.send_event(front_exited(1, -15)))  # run 1 exits on SIGTERM
     assert start.arguments[0] == "gateway"
     assert sent_signals(driver.find_cluster(1, 2, 3)) == []
     assert sent_signals(driver.find_cluster(1, 2, 3, 4)) == [signal.SIGTERM]
@@ -78,6 +87,7 @@ def test_the_gateway_replaces_grpc_proxy_when_authentication_is_enabled() -> Non
 def test_an_explicit_grpc_proxy_logs_a_warning_when_auth_is_enabled(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
+    """`SYNCING_FRONT` is a grpc-proxy without a `kind_with_auth`, so no gateway replaces it."""
     before = evolve(serving_driver(SYNCING_FRONT).model, phase="serving")
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     log_step(with_users, before, CONTROLLER.step(before, with_users, 1.0))
@@ -103,7 +113,7 @@ def test_each_lookup_failure_is_logged_once_until_the_cluster_is_found(
     assert [record.why for record in caplog.records] == ["cut off", "expired"]
     driver.find_cluster(1, 2, 3)
     fail_lookup("cut off")
-    assert len(caplog.records) == 3
+    assert len(caplog.records) == 3  # "cut off" is logged again
 
 
 def test_with_auth_enabled_a_member_change_restarts_even_an_auto_syncing_proxy_process() -> None:
@@ -118,7 +128,11 @@ def test_with_auth_enabled_a_member_change_restarts_even_an_auto_syncing_proxy_p
 
 
 def test_auto_sync_is_off_while_a_member_advertises_a_loopback_url() -> None:
-    """The front would connect to its own machine."""
+    """With auto-sync, the front would use the loopback URL and connect to its own machine.
+
+    `as_listed=False` marks a cluster in which such a URL was replaced.  The first round restarts
+    the front to turn sync off, and the second because a member has joined.
+    """
     driver = serving_driver(SYNCING_FRONT)
     for numbers in ((1, 2, 3), (1, 2, 3, 4)):
         with_loopback = evolve(cluster(*numbers), as_listed=False)
@@ -128,29 +142,36 @@ def test_auto_sync_is_off_while_a_member_advertises_a_loopback_url() -> None:
         [start] = start_commands(driver.send_event(front_exited(driver.model.runs, -15)))
         assert not any(option.startswith(w.AUTO_SYNC) for option in start.arguments)
         assert sent_signals(driver.send_event(w.ClusterFound(cluster=with_loopback))) == []
+    # The loopback URL is gone, so the next front syncs again.
     assert sent_signals(driver.find_cluster(1, 2, 3)) == [signal.SIGTERM]
     [start] = start_commands(driver.send_event(front_exited(driver.model.runs, -15)))
     assert f"{w.AUTO_SYNC}=1s" in start.arguments
 
 
 def test_the_gateway_replaces_the_v2_proxy_while_a_member_has_a_loopback_url() -> None:
-    """The v2 proxy always syncs, so it would connect to its own machine."""
+    """The v2 proxy always syncs, so it would connect to its own machine.
+
+    `as_listed=False` marks a cluster in which a loopback URL was replaced.
+    """
     driver = serving_driver(evolve(SYNCING_FRONT, kind=FrontKind.V2_PROXY))
     with_loopback = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), as_listed=False))
     assert sent_signals(driver.send_event(with_loopback)) == [signal.SIGTERM]
     [start] = start_commands(driver.send_event(front_exited(1, -15)))
     assert start.arguments[0] == "gateway"
     assert sent_signals(driver.send_event(with_loopback)) == []
-    assert sent_signals(driver.find_cluster(1, 2)) == [signal.SIGTERM]
+    assert sent_signals(driver.find_cluster(1, 2)) == [signal.SIGTERM]  # no loopback URL is left
     [start] = start_commands(driver.send_event(front_exited(2, -15)))
-    assert start.arguments[0] == "--proxy=on"
+    assert start.arguments[0] == "--proxy=on"  # the v2 proxy
 
 
 @pytest.mark.parametrize("numbers", [(2, 3), (1, 2, 3, 4), (2, 3, 4)])
 def test_a_proxy_process_without_auto_sync_is_restarted_on_every_member_change(
     numbers: tuple[int, ...],
 ) -> None:
-    """A removal counts too.  The next front starts as soon as the address is free."""
+    """The front runs for members 1 to 3, and `numbers` are the members of the next lookup.
+
+    A removal counts too.  The next front starts as soon as the first has exited.
+    """
     driver = serving_driver(STATIC_FRONT)
     assert sent_signals(driver.find_cluster(1, 2, 3)) == []
     assert sent_signals(driver.find_cluster(*numbers)) == [signal.SIGTERM]
@@ -167,6 +188,7 @@ def test_a_new_cluster_id_restarts_the_proxy_process(front: Front) -> None:
 
 
 def test_the_proxy_process_of_a_replaced_cluster_is_stopped_until_the_new_one_is_found() -> None:
+    """`outdated` forbids using the last cluster, so no front starts after the exit."""
     driver = serving_driver(SYNCING_FRONT)
     outdated = w.ClusterNotFound(why="another cluster answers", outdated=True)
     assert sent_signals(driver.send_event(outdated)) == [signal.SIGTERM]
@@ -181,6 +203,10 @@ def test_the_proxy_process_keeps_running_while_its_cluster_cannot_be_found() -> 
 
 
 def test_a_crashing_proxy_process_is_restarted_with_capped_backoff() -> None:
+    """Each front exits with status 1 right after its start.
+
+    The delay doubles from 0.5 s to 15 s.
+    """
     driver, pauses = serving_driver(STATIC_FRONT), []
     for run in range(1, 12):
         assert list(start_commands(driver.send_event(front_exited(run, 1)))) == []
@@ -197,6 +223,7 @@ def test_a_crashing_proxy_process_is_restarted_with_capped_backoff() -> None:
 
 
 def test_a_proxy_process_that_crashes_after_a_long_run_is_restarted_at_once() -> None:
+    """A front that has run for 60 s counts as stable, so its exit (by signal 9) causes no delay."""
     driver = serving_driver(STATIC_FRONT)
     driver.now += 100
     assert len(list(start_commands(driver.send_event(front_exited(1, -9))))) == 1
@@ -211,7 +238,10 @@ def fail_check(driver: ProxyDriver) -> list[int]:
 
 
 def test_the_proxy_process_is_restarted_after_three_failed_checks_if_the_cluster_is_up() -> None:
-    """A single failure may be caused by an election."""
+    """A single failure may be caused by an election.
+
+    Each round has a successful lookup and a failed check.  `fail_check` returns the signals sent.
+    """
     driver, sent = serving_driver(SYNCING_FRONT), []
     for _ in range(3):
         driver.find_cluster(1, 2, 3, after=0.1)
@@ -220,7 +250,10 @@ def test_the_proxy_process_is_restarted_after_three_failed_checks_if_the_cluster
 
 
 def test_a_failing_proxy_process_is_retried_with_another_endpoint_format() -> None:
-    """Only trying shows whether members accept TLS.  A proxy may get its certificate first."""
+    """Each time that three checks fail, the next front gets the other format: URLs or host:port.
+
+    With a certificate, host:port means TLS, and only trying shows whether the members accept it.
+    """
     driver, endpoint_options = serving_driver(SYNCING_FRONT), []
     for _ in range(2):
         for _ in range(3):
@@ -238,7 +271,10 @@ def test_a_failing_proxy_process_is_retried_with_another_endpoint_format() -> No
 
 
 def test_a_plaintext_proxy_process_is_restarted_once_a_member_requires_tls() -> None:
-    """By the time one member requires TLS, all the others accept it."""
+    """`by_scheme` marks a front that was given http:// URLs, and so connects without TLS.
+
+    By the time one member requires TLS, all the others accept it, so the next front gets host:port.
+    """
     driver = serving_driver(SYNCING_FRONT)
     driver.model = evolve(
         driver.model, by_scheme=True, running=evolve(driver.model.running, by_scheme=True)
@@ -253,13 +289,18 @@ def test_a_plaintext_proxy_process_is_restarted_once_a_member_requires_tls() -> 
 
 
 def test_failed_checks_during_a_cluster_outage_do_not_restart_the_proxy_process() -> None:
-    """After the outage, the front gets time to reconnect."""
+    """Three failed checks in a row restart the front, but each needs a successful lookup before it.
+
+    A failed lookup resets the count.  `fail_check` fails one check, and returns the signals sent.
+    """
     driver = serving_driver(SYNCING_FRONT)
     for _ in range(5):
         driver.send_event(w.ClusterNotFound(why="no quorum", outdated=False), 0.1)
         assert fail_check(driver) == []
+    # Only the first of these three checks follows a lookup, so only one counts.
     driver.find_cluster(1, 2, 3, after=0.1)
     assert [fail_check(driver), fail_check(driver), fail_check(driver)] == [[], [], []]
+    # This makes two, and then another outage resets the count.
     driver.find_cluster(1, 2, 3, after=0.1)
     assert fail_check(driver) == []
     driver.send_event(w.ClusterNotFound(why="no quorum", outdated=False), 0.1)
@@ -269,7 +310,10 @@ def test_failed_checks_during_a_cluster_outage_do_not_restart_the_proxy_process(
 
 
 def test_the_proxy_forwards_a_stop_signal_to_its_child_process_and_waits_for_it() -> None:
-    """A front that ignores the signal is killed."""
+    """A front that ignores the signal is killed after 3 s, and a second signal changes nothing.
+
+    The second argument of `send_event` is the seconds that pass before the event.
+    """
     driver = serving_driver(SYNCING_FRONT)
     assert sent_signals(driver.send_event(w.StopAsked(signal=signal.SIGINT))) == [signal.SIGINT]
     assert driver.wake_at == driver.now + 3.0
@@ -287,9 +331,9 @@ def test_without_a_child_process_the_proxy_exits_at_once_on_sigterm() -> None:
 
 def test_a_late_health_check_result_for_an_earlier_proxy_process_is_ignored() -> None:
     driver = serving_driver(STATIC_FRONT)
-    driver.send_event(TimerFired(), 2.0)
-    driver.find_cluster(4)
-    driver.send_event(front_exited(1, -15))
+    driver.send_event(TimerFired(), 2.0)  # a check of run 1 begins
+    driver.find_cluster(4)  # the members have moved, so run 1 is stopped
+    driver.send_event(front_exited(1, -15))  # run 2 starts
     before = driver.model.running
     driver.send_event(w.FrontChecked(run=1, well=False))
     assert driver.model.running == before

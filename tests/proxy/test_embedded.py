@@ -57,6 +57,10 @@ def test_two_proxies_run_in_one_process_and_stop_separately(etcd):
 
 
 def test_a_restarted_proxy_serves_without_a_scheduler_while_the_master_hangs(etcd, state_folder):
+    """The first proxy saves the cluster's addresses in `state_folder`, and the second uses them.
+
+    The master then never responds.  `abandoned` gets an entry when the proxy gives up on a request.
+    """
     with closing(master([], etcd)) as mesos:
         settings, abandoned = make_config(master=mesos.address), []
         with Proxy(settings):
@@ -67,12 +71,17 @@ def test_a_restarted_proxy_serves_without_a_scheduler_while_the_master_hangs(etc
         with leaves_no_trace(), Proxy(settings):
             until(lambda: serves(settings, etcd), "the restarted proxy serves")
             assert not abandoned, "the proxy waited for the master's timeout"
-        assert file.stat().st_mtime_ns == first_stat.st_mtime_ns
+        assert file.stat().st_mtime_ns == first_stat.st_mtime_ns  # the file was not rewritten
 
 
 def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
     etcd, state_folder, caplog
 ):
+    """The first proxy finds the scheduler through ZooKeeper and the master, and saves its address.
+
+    The second has no ZooKeeper, and warns only once the scheduler stops too.  The password
+    "hunter2", which both URLs have, must not be saved.
+    """
     warning = "cannot reach the scheduler"
     with (
         closing(scheduler([], etcd, framework_id="fw-1", generation=1)) as active,
@@ -85,11 +94,11 @@ def test_a_proxy_waits_for_zookeeper_before_it_warns_and_restarts_without_it(
             until(lambda: serves(settings, etcd), "the proxy serves")
         [file] = state_folder.iterdir()
         assert "hunter2" not in file.read_text()
-        masters.line.cut()
+        masters.line.cut()  # ZooKeeper is unreachable
         with Proxy(settings):
             until(lambda: serves(settings, etcd), "the restarted proxy serves")
             assert warning not in caplog.text
-            active.bodies.clear()
+            active.bodies.clear()  # the scheduler stops responding
             until(lambda: warning in caplog.text, "the proxy warns")
 
 
@@ -122,6 +131,7 @@ def test_a_proxy_that_fails_to_start_releases_its_resources():
 
 
 def test_a_proxy_can_be_stopped_cleanly_while_zookeeper_is_unreachable():
+    """Nothing listens at the URL.  `leaves_no_trace` fails if a thread or an open file is left."""
     proxy = Proxy(make_config(master=f"zk://127.0.0.1:{free_port()}/mesos"))
     with leaves_no_trace(), proxy:
         pass

@@ -101,9 +101,14 @@ def explore_proxy(controller):
 
 @pytest.mark.slow
 def test_one_proxy_process_runs_and_tracks_the_cluster_in_every_interleaving():
+    """The search tries the orders of lookups, checks, a reseed, the front's exit and a SIGTERM.
+
+    It fails if a second front starts, if clients still reach the old cluster, or if the proxy never
+    settles.
+    """
     result = explore_proxy(CONTROLLER)
     assert result, str(result)
-    assert result.unreached == ("forwarding",)
+    assert result.unreached == ("forwarding",)  # only the tcp front has this state
 
 
 class TcpHost(Host):
@@ -134,6 +139,10 @@ class TcpHost(Host):
 
 
 def test_the_tcp_proxy_tracks_the_cluster_in_every_interleaving():
+    """The search tries the orders of events in one virtual second, with a reseed and a SIGTERM.
+
+    `TcpHost` fails it if the routes keep a member of the old cluster, or never reach the new one.
+    """
     settings = evolve(SETTINGS, front=evolve(FRONT, kind=w.FrontKind.TCP))
     model = w.Model(settings=settings)
     result = explore(CONTROLLER, lambda *_: model, environment=TcpHost, seconds=1)
@@ -153,4 +162,8 @@ def start_two(context):
     ],
 )
 def test_exploring_all_interleavings_finds_a_deliberate_bug_in_the_proxy(planted, message):
+    """`planted` replaces one function of the controller, and the search must report `message`.
+
+    The bugs start two fronts, stop a front only when the proxy exits, and never send SIGKILL.
+    """
     assert message in str(explore_proxy(CONTROLLER.variant(**planted)).counterexample)

@@ -122,7 +122,7 @@ def test_each_kind_of_etcd_proxy_serves_clients_and_exits_on_sigterm(
         assert CommandDone in events
         exit_event = events[FrontExited]
         assert isinstance(exit_event, FrontExited)
-        assert exit_event.wait_status in (0, 1, -signal.SIGTERM)
+        assert exit_event.wait_status in (0, 1, -signal.SIGTERM)  # depends on the front and version
         process.submit(SignalFront(run=1, signal=signal.SIGTERM))
         assert "has already exited" in posted.next(CommandFailed).reason
 
@@ -147,7 +147,10 @@ def test_an_etcd_proxy_stays_healthy_when_authentication_is_enabled(
 def test_grpc_proxy_with_a_certificate_needs_full_urls_to_reach_members_without_tls(
     tmp_path: Path, make_front: MakeFront, users: bool
 ) -> None:
-    """Given bare addresses, grpc-proxy tries TLS and fails its check."""
+    """Given bare addresses, grpc-proxy tries TLS and fails its check.
+
+    `by_scheme` gives it http:// URLs instead.
+    """
     version, root = VERSIONS[-1], "root:secret"
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     files = (flag.partition("=")[2] for flag in proxy_tls_flags(tmp_path))
@@ -219,7 +222,10 @@ def test_an_etcd_proxy_stays_healthy_while_etcd_is_out_of_space(
 def test_a_restarted_v2_proxy_forgets_its_former_members(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
-    """The v2 proxy stores its members on disk, and would otherwise keep using them."""
+    """The v2 proxy stores its members on disk, and would otherwise keep using them.
+
+    Both runs share a folder, but the first run's cluster is gone when the second starts.
+    """
     front, process, posted = make_front(VERSIONS[-1], FrontKind.V2_PROXY)
     for run in (1, 2):
         with etcd_cluster(VERSIONS[-1], 1, tmp_path / f"etcd-{run}") as etcd:
@@ -248,7 +254,7 @@ def test_grpc_proxy_with_auto_sync_sends_nothing_to_a_learner(
         posted.next(FrontStarted)
         until(lambda: _is_healthy(process, posted), "the front answers")
         learner = etcd.add_learner()
-        synced = time.monotonic() + 3.0
+        synced = time.monotonic() + 3.0  # the front syncs once a second
         while time.monotonic() < synced:
             assert etcdctl(version, front.listen, "get", "key")
         gateway = Gateway(etcd.members[0].client_url, REQUEST_TIMEOUT)
@@ -269,7 +275,10 @@ def test_grpc_proxy_with_auto_sync_sends_nothing_to_a_learner(
 
 
 def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront) -> None:
-    """This resembles a power loss, which closes no connections."""
+    """This resembles a power loss, which closes no connections.
+
+    The member whose count of watchers has risen serves the watch, and is the one to be frozen.
+    """
     version = VERSIONS[-1]
     front, process, posted = make_front(version, FrontKind.GRPC_PROXY)
     log = tmp_path / "seen"
@@ -300,7 +309,10 @@ def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront)
 def test_authenticated_watches_keep_working_after_the_first_token_expires(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
-    """grpc-proxy would merge the watches under the first one's token, which expires."""
+    """grpc-proxy would merge the watches under the first one's token, which expires.
+
+    Without -front (None), the proxy therefore runs the gateway for a cluster with authentication.
+    """
     version, root = VERSIONS[-1], "--user=root:secret"
     with etcd_cluster(version, 1, tmp_path / "etcd", "--auth-token-ttl=1") as etcd:
         enable_users(version, etcd.members[0].client_url, "root:secret")

@@ -9,6 +9,7 @@ from tests.proxy.driver import STATIC_FRONT, ProxyDriver
 
 
 def test_the_scheduler_reachable_metric_is_zero_until_the_scheduler_responds():
+    """A `ClusterFound` without a `scheduler_failure` means that the scheduler responded."""
     driver = ProxyDriver(STATIC_FRONT)
     metrics = ProxyMetrics(lambda: Status(model=driver.model), "etcd-shop")
     driver.send_event(TimerFired())

@@ -129,6 +129,7 @@ def test_the_health_endpoint_works_with_the_tcp_proxy_and_with_etcds_own_proxy(m
 
 
 def test_check_only_warns_while_systemd_holds_the_client_port(machine):
+    """The test's socket stands for systemd's.  `machine.check` returns `check`'s lines by name."""
     with socket.create_server(machine.config.listen):
         line = machine.check()["ports"]
     assert line.startswith("warning")
@@ -136,6 +137,7 @@ def test_check_only_warns_while_systemd_holds_the_client_port(machine):
 
 
 def test_the_metrics_port_is_off_by_default_and_a_busy_one_does_not_stop_the_proxy(machine, caplog):
+    """`from_init` is the proxy.yaml that `init` writes, which turns the metrics port on."""
     assert machine.from_init.metrics_address == ("0.0.0.0", 9379)
     assert ProxyConfig(master="m:5050").metrics_address is None
     with socket.create_server(machine.config.metrics_address):
@@ -163,6 +165,11 @@ def test_the_metrics_port_opens_once_its_host_name_resolves(machine, monkeypatch
 
 
 def test_the_grpc_proxy_child_process_survives_sighup(machine):
+    """etcd's grpc-proxy gets a SIGHUP, and the service must still become ready.
+
+    `service.reload` sends SIGHUP to the proxy itself, and returns its log line.  A new client
+    certificate needs no restart, but a changed CA file is listed as a setting that does.
+    """
     with Service(
         "etcd-mesos-proxy",
         "-config=proxy.yaml",
@@ -185,11 +192,13 @@ def test_the_grpc_proxy_child_process_survives_sighup(machine):
 
 
 def test_a_broken_mesos_ca_file_is_logged_once_and_its_last_valid_content_is_used(machine, caplog):
+    """`identity()` returns the current TLS settings for Mesos, which it reads from ca.crt."""
     identity = MasterAccess.read(evolve(machine.config, mesos_ca_file="ca.crt")).tls_identity
     valid = identity()
     Path("ca.crt").write_text("half copied")
     assert identity() == identity() == valid
     assert caplog.text.count("a TLS file is unusable") == 1
+    # This writes a valid ca.crt of another CA, which is used at once.
     assert install_other_ca(".").certificates == identity().authorities
 
 
@@ -229,6 +238,11 @@ DAMAGE = {
 def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
     machine, caplog, name
 ):
+    """Each case makes a TLS file of the proxy expired, missing, mismatched or untrusted.
+
+    `usable` is how many members (of one) the running proxy can still use.  The log and `check` must
+    both give `message`, which names the file.
+    """
     damage, message, usable = DAMAGE[name]
     caplog.set_level("INFO")
 
@@ -251,7 +265,7 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
             assert status == 503
             assert message in reason
         until(check_names_the_file)  # on a busy machine, the member may time out instead
-        machine.copy_files(*TLS_FILES)
+        machine.copy_files(*TLS_FILES)  # restores the valid files
         machine.wait_for_metrics(usable_members=1, certificate_usable=1)
         until(machine.serves)
     assert "loaded the TLS files" in caplog.text
@@ -261,21 +275,25 @@ def test_a_bad_tls_file_is_reported_by_name_and_repairing_it_needs_no_restart(
 def test_the_check_command_tests_access_to_the_master_the_scheduler_and_the_members(
     machine, monkeypatch, state_folder
 ):
+    """`machine.check` runs `check` with the proxy's configuration, and returns its lines by name.
+
+    `checks_with` returns the names of the checks that have the given outcome.
+    """
     until(lambda: len(checks_with("ok", machine.check())) == 7, "all checks pass")
-    assert not state_folder.exists()
+    assert not state_folder.exists()  # `check` saves nothing
     for flag in (f"-master=127.0.0.1:{free_port()}", "-framework-name=other"):
         lines = machine.check(flag)
         assert checks_with("FAILED", lines) == ["master"]
         assert checks_with("skipped", lines) == ["scheduler", "members"]
     with pytest.raises(BadUsage, match="-cluster-size is only for a scheduler"):
         machine.check("-cluster-size=3")
-    machine.issue_certificate(29 * DAY)
+    machine.issue_certificate(29 * DAY)  # the warning begins 30 days before the expiry
     assert "certificates" in checks_with("warning", machine.check())
 
     gone = [{"clientURL": f"https://127.0.0.1:{free_port()}"}]
     monkeypatch.setitem(machine.scheduler.bodies["/stats"], "members", gone)
     assert "connection refused.  Remedy" in machine.check()["members"]
-    monkeypatch.delitem(machine.scheduler.bodies, "/stats")
+    monkeypatch.delitem(machine.scheduler.bodies, "/stats")  # the scheduler stops responding
     until(lambda: checks_with("FAILED", machine.check()) == ["scheduler"])
     with Proxy(machine.config):
         machine.wait_for_metrics(usable_members=1, scheduler_reachable=0)

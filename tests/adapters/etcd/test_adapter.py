@@ -157,6 +157,10 @@ def test_a_hundred_write_probes_do_not_change_the_revision(
 
 
 def test_etcd_never_grants_the_lease_id_that_probes_revoke(single_member: EtcdCluster) -> None:
+    """The write probe revokes the lease `NO_LEASE`, so no client may ever own that lease.
+
+    `NO_LEASE` is 0, which in a grant asks etcd to choose the ID.
+    """
     [member] = single_member.members
     granted = post(member.client_url, "/v3/lease/grant", {"ID": str(NO_LEASE), "TTL": "60"})
     assert int(granted["ID"]) not in (NO_LEASE, 0)
@@ -167,7 +171,11 @@ def test_etcd_never_grants_the_lease_id_that_probes_revoke(single_member: EtcdCl
 def test_write_probes_succeed_during_alarms_and_the_health_probe_reports_the_alarm(
     version: str, tmp_path: Path, probes: Probes
 ) -> None:
-    """A store that is really full, or corrupt, still commits.  The health lists the alarms."""
+    """A store that is really full, or corrupt, still commits.
+
+    The health lists the alarms.  `probes.progress` sends the write probe, which revokes a lease
+    that does not exist.
+    """
     quota = ("--quota-backend-bytes", "100000")
     with etcd_cluster(version, 1, tmp_path / "etcd", *quota) as cluster:
         [member] = cluster.members
@@ -231,6 +239,10 @@ def test_move_leader_succeeds_at_the_leader_and_fails_at_a_follower(
 def test_without_quorum_health_probes_succeed_and_write_probes_time_out_promptly(
     three_members: EtcdCluster, probes: Probes, quick_probes: Probes
 ) -> None:
+    """`probes.health` needs only the member's own status, but a write probe needs a quorum.
+
+    `quick_probes` time out after `SHORT_TIMEOUT`, 4 s, so 24 of them in a row would take 96 s.
+    """
     leader = three_members.leading()
     survivor, other = (m for m in three_members.members if m is not leader)
     leader.kill()
@@ -261,7 +273,7 @@ def test_a_hanging_member_does_not_slow_the_others(
     for member in [hanging, *(m for m in three_members.members if m is not hanging)]:
         probes.adapter.submit(ProbeMember(member=member.name, client_url=member.client_url))
         probes.adapter.submit(ProbeProgress(member=member.name, client_url=member.client_url))
-    early_events = [probes.next_event() for _ in range(4)]
+    early_events = [probes.next_event() for _ in range(4)]  # two from each healthy member
     assert all(isinstance(event, MemberProbed | ProgressMade) for event in early_events)
     quick_probes = Probes(probe_timeout=0.3, progress_timeout=0.4)
     assert failure_reason(quick_probes.health(hanging)) == "no answer within 0.3 s"
@@ -271,6 +283,7 @@ def test_a_hanging_member_does_not_slow_the_others(
     )
     quick_probes.adapter.close()
     hanging.signal(signal.SIGCONT)
+    # The first two probes of the hanging member end only now.
     assert [_member_name_in(probes.next_event()) for _ in range(2)] == [hanging.name] * 2
 
 
@@ -309,8 +322,10 @@ def test_the_first_write_probe_after_a_member_restarts_succeeds_without_backoff(
 def test_health_and_write_probes_fail_against_a_server_that_is_not_etcd(
     answer: bytes, quick_probes: Probes
 ) -> None:
+    """The server sends the raw bytes `answer`.  `failure_reason` asserts that a probe failed."""
     with peer(answering(answer)) as url:
         quick_probes.adapter.submit(ProbeMember(member="m", client_url=url))
+        # The reason says "not HTTP" or "not an etcd response".
         assert "not" in failure_reason(quick_probes.next_event())
         quick_probes.adapter.submit(ProbeProgress(member="m", client_url=url))
         assert failure_reason(quick_probes.next_event())
@@ -328,6 +343,10 @@ def test_a_closed_port_or_invalid_url_fails_a_probe_with_a_reason(probes: Probes
 
 
 def test_probes_that_wait_too_long_for_a_thread_time_out_in_the_queue() -> None:
+    """The server never responds, and eight probes share two threads.
+
+    Only a timeout in the queue is the scheduler's own delay, which says nothing about the member.
+    """
     stop = threading.Event()
     with peer(lambda _: (stop.wait(60), None)[1]) as url:
         probes = Probes(probe_timeout=0.4, parallel=2)
@@ -344,6 +363,7 @@ def test_probes_that_wait_too_long_for_a_thread_time_out_in_the_queue() -> None:
 
 
 def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:
+    """The server never responds, so at least six of the eight probes wait for the two threads."""
     stop = threading.Event()
     with peer(lambda _: (stop.wait(60), None)[1]) as url:
         probes = Probes(probe_timeout=0.5, progress_timeout=0.5, parallel=2)
@@ -374,7 +394,7 @@ def test_probes_leave_no_grpc_channel_open(single_member: EtcdCluster, probes: P
     gc.collect()
     open_channels = [o for o in gc.get_objects() if isinstance(o, grpc.Channel)]
     assert open_channels == []
-    port = f":{int(member.client_url.rsplit(':', 1)[1]):04X}"
+    port = f":{int(member.client_url.rsplit(':', 1)[1]):04X}"  # as in /proc/net/tcp
     until(lambda: len(connections_to(port)) == 1, "every other connection is closed")
 
 

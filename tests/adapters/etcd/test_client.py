@@ -60,7 +60,10 @@ def wait_for_token_expiry() -> None:
 
 
 def test_a_client_keeps_working_after_its_auth_token_expires(etcd: EtcdCluster) -> None:
-    """This covers requests, leases, and a new watch next to one that used the old token."""
+    """This covers requests, leases, and a new watch next to one that used the old token.
+
+    The `etcd` fixture has authentication enabled, and its tokens expire after 2 s without use.
+    """
     with connect(etcd) as client:
         lease = client.lease(60)
         wait_for_token_expiry()
@@ -85,7 +88,7 @@ def test_acquire_waits_until_the_lock_is_released_or_it_times_out(etcd: EtcdClus
         assert held_lock.release()
         assert acquisition.result(REQUEST_TIMEOUT)
         assert (held_lock.is_acquired(), other_lock.is_acquired()) == (False, True)
-        assert other_lock.refresh()[0].TTL == 60
+        assert other_lock.refresh()[0].TTL == 60  # the default TTL of a lock
 
 
 def test_a_with_block_waits_for_the_lock_beyond_the_default_timeout(etcd: EtcdCluster) -> None:
@@ -104,7 +107,10 @@ def test_a_with_block_waits_for_the_lock_beyond_the_default_timeout(etcd: EtcdCl
 
 
 def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdCluster) -> None:
-    """Requests keep a token alive only on the member that receives them."""
+    """Requests keep a token alive only on the member that receives them.
+
+    The loop writes through the first member until the token has expired on the other two.
+    """
     with connect(etcd) as client:
         deadline = time.monotonic() + 2 * TOKEN_TTL_SECONDS + 1
         while time.monotonic() < deadline:
@@ -112,6 +118,7 @@ def test_a_client_fails_over_to_a_member_where_its_token_has_expired(etcd: EtcdC
         first = etcd.members[0]
         first.kill()
         until(lambda: put_succeeds(client), "another member accepts the write")
+        # Restart the member, because other tests share this cluster.
         first.start(",".join(f"{m.name}={m.peer_url}" for m in etcd.members), options=etcd.options)
         until(first.leader, "the first member serves again")
 
@@ -150,11 +157,12 @@ def test_a_client_fails_over_from_a_member_without_quorum(version: str, tmp_path
             events, _ = client.watch("key")
             client.put("key", "before")
             lease_client.get("key")
-            losing_quorum.members[1].kill()
+            losing_quorum.members[1].kill()  # one of two members is no quorum
             with pytest.raises(discovery.etcd3.exceptions.ConnectionFailedError):
                 list(events)
             client.put("key", "after")
             events, _ = client.watch("key", start_revision=1)
+            # The history has no "before", so the client has moved to the second URL.
             assert next(events).value == b"after"
             lease = client.lease(60)
             [renewed] = lease_client.refresh_lease(lease.id)
@@ -250,7 +258,10 @@ def _put_is_authorized(client: Any, value: str) -> bool:
 def test_a_client_survives_changes_of_authentication_and_password(
     version: str, tmp_path: Path
 ) -> None:
-    """An outdated password fails with etcd's error, but does not cost a slow hash each time."""
+    """An outdated password fails with etcd's error, but does not cost a slow hash each time.
+
+    `connect` creates a client for the user root, whose password stays "secret" throughout.
+    """
     with etcd_cluster(version, 1, tmp_path / "etcd") as cluster, connect(cluster) as client:
         client.put("key", "without users")
         enable_users(version, endpoints(cluster), ROOT)

@@ -36,6 +36,10 @@ def restart(cluster: EtcdCluster, member: EtcdProcess) -> Gateway:
 def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_writes(
     version: str, tmp_path: Path
 ) -> None:
+    """`stop_writes` raises a CORRUPT alarm with a made-up member ID, so etcd rejects all writes.
+
+    The stopped member learns of the alarm from the raft log when it restarts.
+    """
     with etcd_cluster(version, 3, tmp_path) as cluster:
         leader = cluster.leading()
         stopped = next(member for member in cluster.members if member is not leader)
@@ -55,6 +59,7 @@ def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_wr
         ):
             with pytest.raises(GatewayError, match="corrupt cluster"):
                 restarted.call(path, request)
+        # Raising the alarm again changes nothing, and returns the member's status.
         health = stop_writes(restarted, alarm)
         assert (health.revision, health.alarms) == (int(last_revision), (alarm,))
 
@@ -62,13 +67,17 @@ def test_a_member_that_was_down_when_the_cluster_became_read_only_rejects_all_wr
 def test_writes_rejected_while_the_cluster_was_read_only_are_not_applied_on_restart(
     version: str, tmp_path: Path
 ) -> None:
-    """After a raft snapshot, a restart no longer replays the entry that raised the alarm."""
+    """After a raft snapshot, a restart no longer replays the entry that raised the alarm.
+
+    etcd 3.4 would then replay the rejected writes and accept them.  `allow_writes` prevents that by
+    adding and deleting a role, which makes etcd save its applied index.
+    """
     with etcd_cluster(version, 1, tmp_path, "--snapshot-count=10") as cluster:
         (member,) = cluster.members
         gateway = Gateway(member.client_url, REQUEST_TIMEOUT)
         alarm = closing_alarm(gateway.status().cluster_id)
         revision = stop_writes(gateway, alarm).revision
-        for _ in range(22):
+        for _ in range(22):  # enough entries for two raft snapshots
             with pytest.raises(GatewayError, match="corrupt cluster"):
                 gateway.call("/v3/kv/put", KEY)
         allow_writes(gateway, alarm)
@@ -76,5 +85,5 @@ def test_writes_rejected_while_the_cluster_was_read_only_are_not_applied_on_rest
 
         gateway = restart(cluster, member)
         assert gateway.status().revision == revision
-        assert not gateway.call("/v3/auth/role/list", {}).get("roles")
+        assert not gateway.call("/v3/auth/role/list", {}).get("roles")  # no role is left behind
         gateway.call("/v3/kv/put", KEY)

@@ -42,7 +42,11 @@ with cluster_client([sys.argv[1]], timeout=10) as client:
 
 @pytest.mark.real
 def test_another_clients_protobuf_messages_cause_no_name_conflict(tmp_path: Path) -> None:
-    """An application may use another etcd client, and may also use python-etcd3 directly."""
+    """An application may use another etcd client, and may also use python-etcd3 directly.
+
+    `PROGRAM` registers its own `etcdserverpb.RangeRequest`, imports this library, and then runs a
+    transaction, a lease and other calls through python-etcd3.
+    """
     with etcd_cluster("3.5.30", 1, tmp_path) as etcd:
         program = [sys.executable, "-W", "error", "-c", PROGRAM, etcd.members[0].client_url]
         process = subprocess.run(program, capture_output=True, text=True)

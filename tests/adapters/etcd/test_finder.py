@@ -40,19 +40,24 @@ def examine_member(member: EtcdProcess, finder: Finder | None = None) -> FoundMe
 def test_an_external_etcd_can_be_probed_and_reconfigured_without_its_json_gateway(
     tmp_path: Path, version: str, option: str
 ) -> None:
+    """The client URL serves no JSON API, so the examination and all changes must use gRPC.
+
+    `old_member` runs a one-member etcd, named "m", that the framework did not start.
+    """
     option = option.format(f"http://127.0.0.1:{free_port()}")
     with old_member(tmp_path, version, option) as member:
         report = examine_member(member)
         assert (report.name, report.peer_urls) == ("m", (member.peer_url,))
         assert report.health is not None
         assert (report.health.version, report.health.leader) == (version, report.id)
+        # `unmeasured` says why the quota is unknown: the metrics are on the other port too.
         assert bool(report.unmeasured) == (option != NO_GATEWAY)
-        assert report.options["max-txn-ops"] == "128"
+        assert report.options["max-txn-ops"] == "128"  # etcd's default
 
         events: list[object] = []
         limits = {f"{kind}_timeout": REQUEST_TIMEOUT for kind in ("probe", "progress", "change")}
         port = EtcdAdapter(events.append, **limits)
-        target = {"client_url": member.client_url, "outside": True}
+        target = {"client_url": member.client_url, "outside": True}  # an external member
 
         def run_command(command: c.Command) -> object:
             events.clear()
@@ -83,6 +88,10 @@ def test_an_external_etcd_can_be_probed_and_reconfigured_without_its_json_gatewa
 def test_probing_detects_etcd_options_that_were_set_by_environment_variables(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, quota: int, operations: int
 ) -> None:
+    """These options are not on etcd's command line, so `examine_member` must measure them.
+
+    It does so without a write, and measures at most `MAX_MEASURED_TXN_OPS` operations.
+    """
     monkeypatch.setenv("ETCD_ENABLE_V2", "true")
     monkeypatch.setenv("ETCD_QUOTA_BACKEND_BYTES", str(quota))
     monkeypatch.setenv("ETCD_MAX_TXN_OPS", str(operations))
@@ -92,18 +101,19 @@ def test_probing_detects_etcd_options_that_were_set_by_environment_variables(
         assert (report.quota, report.v2, report.unmeasured) == (quota, V2Api.EMPTY, "")
         assert report.options["max-request-bytes"] == "5000000"
         assert report.options["max-txn-ops"] == str(min(operations, MAX_MEASURED_TXN_OPS))
-        assert member.status().revision == 1
+        assert member.status().revision == 1  # nothing was written
         put = urllib.request.Request(f"{member.client_url}/v2/keys/a?value=b", method="PUT")
         urllib.request.urlopen(put, timeout=REQUEST_TIMEOUT).close()
         assert examine_member(member).v2 is V2Api.IN_USE
 
 
 def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
+    """`NO_GATEWAY` turns off etcd's JSON API.  The last call comes after etcd has stopped."""
     with old_member(tmp_path, VERSIONS[0], NO_GATEWAY) as member:
         gateway = GrpcGateway(member.client_url, REQUEST_TIMEOUT)
         etcdctl(member.version, member.client_url, "put", "key", "value")
         health = gateway.status()
-        assert health.revision == 2
+        assert health.revision == 2  # a new etcd is at revision 1
         gateway.compact(health.revision)
         gateway.defragment()
         gateway.move_leader(health.member_id)
@@ -123,7 +133,10 @@ def test_maintenance_calls_work_over_grpc(tmp_path: Path) -> None:
 def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
     tmp_path: Path, version: str
 ) -> None:
-    """etcd accepts the certificate, but new members will need the password too."""
+    """etcd accepts the certificate, but new members will need the password too.
+
+    `old_tls` creates a client certificate for root.  `refusal` is etcd's reason for denying access.
+    """
     options, tls_identity = old_tls(tmp_path)
     with old_member(
         tmp_path, version, *options, "--bcrypt-cost=4", tls_identity=tls_identity
@@ -131,6 +144,7 @@ def test_inspecting_an_etcd_with_auth_enabled_requires_a_password(
         finder, urls = Finder(REQUEST_TIMEOUT, tls_identity=tls_identity), [member.client_url]
         assert finder.find(urls).refusal == ""
         report = examine_member(member, finder)
+        # The quota of 2 GiB and the request limit of 1.5 MiB are etcd's defaults.
         assert (report.quota, report.v2, report.unmeasured) == (2 << 30, V2Api.OFF, "")
         assert report.options["max-request-bytes"] == "1572864"
         with pytest.raises(GatewayError, match="use an https:// URL"):
@@ -163,7 +177,11 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
     option: str,
     refusal_prefix: str | None,
 ) -> None:
-    """The refusal's text depends on whether the TLS alert arrives before the connection reset."""
+    """The finder connects to the old member's peer URL with a certificate like a new member's.
+
+    A `refusal_prefix` of None expects success, and "" expects a refusal with any text: the text
+    depends on whether the TLS alert arrives before the connection reset.
+    """
     options, tls_identity = old_tls(tmp_path)
     authority = new_ca(tmp_path, "new")
     both = tmp_path / "both.crt"
@@ -183,7 +201,7 @@ def test_a_tls_check_reports_whether_an_existing_cluster_would_accept_new_member
                 issue_trial_identity=trial_identity_issuer(authority, "etcd-new"),
             ),
         )
-        assert report.peer_failure == ""
+        assert report.peer_failure == ""  # the peer URL responds
         if refusal_prefix is None:
             assert report.peer_refusal == ""
         else:

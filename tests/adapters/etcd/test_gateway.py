@@ -119,26 +119,26 @@ def test_learners_can_be_added_removed_and_promoted_once_in_sync(
         assert "in sync" in str(refused)
         finish_change()
         refused = expect_gateway_error(lambda: gateway.add_learner(list(unstarted.peer_urls)))
-        assert (refused.outcome, refused.code) == (Outcome.REFUSED, 9)
+        assert (refused.outcome, refused.code) == (Outcome.REFUSED, 9)  # FAILED_PRECONDITION
         finish_change()
         gateway.remove_member(unstarted.id)
 
         def is_unknown_member() -> bool:
             """Return whether the member is unknown.  An election may make the call time out."""
             refused = expect_gateway_error(lambda: gateway.remove_member(unstarted.id))
-            return (refused.outcome, refused.code) == (Outcome.REFUSED, 5)
+            return (refused.outcome, refused.code) == (Outcome.REFUSED, 5)  # NOT_FOUND
 
         finish_change()
         until(is_unknown_member, "etcd no longer knows the member")
 
         finish_change()
-        learner = cluster.add_learner()
+        learner = cluster.add_learner()  # this learner, m1, is really started
         health = Gateway(learner.client_url, REQUEST_TIMEOUT).status()
         assert health.learner
         assert health.leader
         assert not health.is_serving_voter
         refused = expect_gateway_error(Gateway(learner.client_url, REQUEST_TIMEOUT).list_members)
-        assert refused.certain
+        assert refused.certain  # it is certain that nothing was changed
         assert "learner" in str(refused)
 
         listed = {m.name: m for m in gateway.list_members().members}
@@ -163,7 +163,7 @@ def try_promote(gateway: Gateway, member_id: str) -> bool:
 def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
     version: str, tmp_path: Path
 ) -> None:
-    """The linearizable list fails within the time-out; the local one and Status still answer."""
+    """`quick_gateway` times out after 2 s.  A call that times out may still take effect."""
     with etcd_cluster(version, 3, tmp_path / "etcd") as cluster:
         survivor = next(m for m in cluster.members if m is not cluster.leading())
         for member in cluster.members:
@@ -181,6 +181,7 @@ def test_without_quorum_status_works_but_the_linearizable_member_list_fails(
         assert time.monotonic() - began < 6.0, "etcd itself gives up after 7 s"
         assert error.outcome is Outcome.UNKNOWN
         error = expect_gateway_error(lambda: quick_gateway.remove_member(health.member_id))
+        # The removal has an unknown outcome too, unless etcd refuses it at once.
         assert not error.certain or "unhealthy" in str(error)
 
 
@@ -232,7 +233,7 @@ def test_a_call_whose_connection_is_refused_is_reported_as_definitely_not_applie
 def test_a_bad_response_counts_as_a_definite_failure_only_if_etcd_refused_the_call(
     answer: bytes, outcome: Outcome, reason: str
 ) -> None:
-    """Only a refusal by etcd itself is a certain failure."""
+    """The server sends the raw bytes `answer`.  `certain` means that nothing was changed."""
     with peer(answering(answer)) as url:
         error = expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status)
     assert str(error).startswith(reason)
@@ -318,6 +319,7 @@ def test_bad_client_urls_are_refused(url: str) -> None:
 
 
 def test_a_bad_member_id_is_refused_before_it_is_sent() -> None:
+    """A member ID has 16 hex digits.  A request to this closed port would raise another error."""
     with pytest.raises(BadUsage, match="not a member id"):
         Gateway(f"http://127.0.0.1:{free_port()}").remove_member("42")
 

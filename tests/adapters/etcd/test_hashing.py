@@ -42,7 +42,10 @@ def wait_for_full_comparison(cluster, user=None):
 
 
 def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enabled(cluster):
-    """At the compacted revision 3.4 refuses a hash by number, and 3.5 has a stored one."""
+    """`overwrite` changes a value in the database file of the running member m1.
+
+    The newest revision is compacted: there 3.4 refuses a hash by number, and 3.5 has a stored one.
+    """
     url = cluster.members[0].client_url
     put(url, "account", "balance=1000")
     Gateway(url, REQUEST_TIMEOUT).compact(put(url, "later", "yes"))
@@ -51,14 +54,15 @@ def test_comparing_hashes_finds_a_corrupt_member_after_compaction_with_auth_enab
     assert wait_for_full_comparison(cluster, root).differing == set()
     overwrite(cluster.members[1].folder / "data/member/snap/db", b"balance=1000", b"balance=9000")
     assert wait_for_full_comparison(cluster, root).differing == {"m1"}
-    refused = hash_members(cluster)
+    refused = hash_members(cluster)  # without a user, all three members deny access
     assert (refused.hashes, len(refused.failures)) == ({}, 3)
 
 
 def test_comparing_hashes_finds_a_member_that_is_missing_writes(cluster):
-    """The damaged member's transactions fail while a value is wrong.
+    """While a value is wrong in m0's file, a transaction on it writes only at the other members.
 
-    Once the value is repaired, its hash is right for its own revision.
+    Once the value is repaired, m0's hash is right for its own revision.  Only its lower revision at
+    the same raft index shows that it differs.
     """
     damaged, url = cluster.members[0], cluster.members[1].client_url
     database = damaged.folder / "data/member/snap/db"
@@ -103,6 +107,7 @@ def test_a_compaction_at_revision_zero_causes_no_hash_conflict(cluster):
 
 
 def test_hashing_fails_for_a_member_that_is_dead_or_has_another_cluster_id(cluster):
+    """`hash_members` asks m0, m1 and m2 for their hashes, and expects the given cluster ID."""
     assert "another cluster" in hash_members(cluster, cluster_id="1" * 16).failures["m0"]
     cluster.members[0].kill()
     result = hash_members(cluster, cluster_id=cluster.members[1].status().cluster_id)
@@ -110,6 +115,7 @@ def test_hashing_fails_for_a_member_that_is_dead_or_has_another_cluster_id(clust
 
 
 def test_hashing_skips_members_whose_writes_it_would_block_too_long(cluster):
+    """`stall` is how many seconds a member may take to read its database, so 0 skips them all."""
     result = hash_members(cluster, stall=0.0)
     assert (result.hashes, "would block the member's writes" in result.failures["m2"]) == ({}, True)
 
@@ -135,7 +141,7 @@ def test_concurrent_deletes_and_compactions_cause_no_false_hash_mismatch(cluster
     try:
         while client.is_alive() and (agreements < 50 or len(compactions) < 15):
             event = hash_members(cluster)  # all at once, to fit between two compactions
-            comparison = compare(event.hashes, 2, event.positions)
+            comparison = compare(event.hashes, 2, event.positions)  # 2 of 3 is a majority
             assert not comparison.differing
             assert not comparison.differs_without_majority
             agreements += comparison.majority_hash is not None

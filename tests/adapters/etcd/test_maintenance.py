@@ -44,6 +44,10 @@ def run_command(command: Command) -> Event:
 
 
 def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> None:
+    """The `etcd` fixture has a quota of 50 MB, and has overwritten a value of 100,000 bytes.
+
+    `Defragment` first compacts up to `revision`, which frees that old value.
+    """
     gateway = Gateway(etcd, REQUEST_TIMEOUT)
     command = Defragment(member="m0", client_url=etcd, revision=gateway.status().revision)
     for _ in range(2):
@@ -58,6 +62,10 @@ def test_defragmenting_shrinks_the_database_and_can_be_repeated(etcd: str) -> No
 def test_the_size_reported_before_defragmenting_includes_writes_made_during_compaction(
     version: str, tmp_path: Path
 ) -> None:
+    """A relay writes 100,000 bytes just as the command's compaction request passes through it.
+
+    If `before` were measured earlier, the database would seem to grow by defragmenting.
+    """
     with etcd_cluster(version, 1, tmp_path) as cluster:
         etcd = cluster.members[0].client_url
 
@@ -94,7 +102,10 @@ def test_disarming_an_alarm_reports_an_unknown_outcome_on_a_timeout() -> None:
 def test_a_defragmenting_member_is_distinguished_from_a_stuck_member(
     etcd: str, defragmenting: bool
 ) -> None:
-    """Status blocks in both cases, but the metrics show a defragmentation."""
+    """The relay to `etcd` blocks the Status call in both cases, but passes on the metrics.
+
+    If `defragmenting`, it sets the gauge etcd_disk_defrag_inflight to 1.
+    """
     with peer(_busy_member_handler(etcd, defragmenting)) as url:
         if defragmenting:
             health = Gateway(url, REQUEST_TIMEOUT).status()

@@ -41,6 +41,10 @@ def add_learner(url, timeout=REQUEST_TIMEOUT, **options):
 
 
 def test_a_change_is_unknown_at_a_frozen_member_and_fails_at_a_dead_one(member):
+    """A frozen member may still apply the request that is in its socket.
+
+    `add_learner` takes a timeout in seconds, and returns the resulting event's class and reason.
+    """
     member.signal(signal.SIGSTOP)
     assert add_learner(member.client_url, 1) == (CommandUnknown, "no answer within 1 s")
     member.kill()
@@ -48,6 +52,8 @@ def test_a_change_is_unknown_at_a_frozen_member_and_fails_at_a_dead_one(member):
 
 
 def test_a_change_whose_response_is_lost_is_unknown_and_is_not_repeated(member):
+    """The relay cuts the connection at etcd's response, which lists the members' peer URLs."""
+
     def cut_off(response):
         if member.peer_url.encode() in response:
             raise ConnectionError
@@ -63,6 +69,7 @@ def test_a_change_whose_response_is_lost_is_unknown_and_is_not_repeated(member):
 
 
 def test_an_error_that_does_not_come_from_etcd_is_no_refusal():
+    """Status 8 (RESOURCE_EXHAUSTED) has a message that is not etcd's, so the outcome is unknown."""
     trailers = {"grpc-status": "8", "grpc-message": "the response is too large"}
     with peer(serving(Answer(data=[], trailers=trailers, stays_open=True))) as url:
         assert add_learner(url) == (CommandUnknown, "the response is too large")
@@ -70,6 +77,11 @@ def test_an_error_that_does_not_come_from_etcd_is_no_refusal():
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_change_fails_without_a_tls_handshake_and_names_a_certificate_problem(tmp_path, version):
+    """Without a handshake no request was sent, so the change has certainly failed.
+
+    etcd requires a client certificate.  `valid` is an identity from its CA, and `foreign` from
+    another CA.
+    """
     options, valid = old_tls(tmp_path)
     (tmp_path / "other").mkdir()
     _, foreign = old_tls(tmp_path / "other")
@@ -85,18 +97,19 @@ def test_a_change_fails_without_a_tls_handshake_and_names_a_certificate_problem(
         rejected = evolve(foreign(), authorities=valid().authorities)
         assert is_certificate_error(add_learner(url, tls_identity=lambda: rejected)[1])
         member.signal(signal.SIGSTOP)
-        frozen = add_learner(url, 1, tls_identity=valid)
+        frozen = add_learner(url, 1, tls_identity=valid)  # a timeout of 1 s
         assert frozen == (CommandFailed, "no connection within 1 s")
         member.signal(signal.SIGCONT)
         assert add_learner(url, tls_identity=valid) == (CommandDone, "")
 
 
 def test_a_change_logs_in_again_if_its_token_is_no_longer_valid(member):
+    """Disabling and enabling authentication invalidates all tokens."""
     url = member.client_url
     enable_users(member.version, url, "root:secret")
-    assert add_learner(url)[0] is CommandFailed
+    assert add_learner(url)[0] is CommandFailed  # without a user
     user = EtcdUser(lambda: ("root", "secret"))
-    GrpcGateway(url, REQUEST_TIMEOUT, user).check_read_access()
+    GrpcGateway(url, REQUEST_TIMEOUT, user).check_read_access()  # logs in
     old_token = user.token
     etcdctl(member.version, url, "auth", "disable", user="root:secret")
     etcdctl(member.version, url, "auth", "enable")

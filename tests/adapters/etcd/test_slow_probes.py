@@ -43,12 +43,16 @@ def run_command(command, **options):
 
 @pytest.mark.parametrize("with_user", [False, True])
 def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_user):
+    """Each fsync takes 1.5 s, so a write blocks the database beyond the probe's timeout of 1 s.
+
+    The probe must still return the member's health, its fsync metrics and its response time.
+    """
     if blocker := slow_disk_blocker():
         pytest.skip(blocker)
     user = EtcdUser(lambda: ("root", "secret")) if with_user else None
     if with_user:
         enable_users(member.version, member.client_url, "root:secret")
-    Gateway(member.client_url, REQUEST_TIMEOUT, user).check_read_access()
+    Gateway(member.client_url, REQUEST_TIMEOUT, user).check_read_access()  # logs in
     probe = ProbeMember(member="m", client_url=member.client_url, with_fsyncs=True, timed=True)
 
     def blocked_probe():
@@ -63,6 +67,10 @@ def test_a_member_whose_database_waits_for_the_disk_still_answers(member, with_u
 
 
 def test_an_authenticated_probe_succeeds_despite_a_slow_tls_handshake(tmp_path, monkeypatch):
+    """etcd is frozen for 2 s of the probe's 12 s, which delays the handshake.
+
+    With a token, the Status call gets only half of the timeout, and that must be enough.
+    """
     monkeypatch.chdir(tmp_path)
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", "-serves=127.0.0.1"], {})
@@ -83,6 +91,7 @@ def test_an_authenticated_probe_succeeds_despite_a_slow_tls_handshake(tmp_path, 
 
 
 def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_member(member):
+    """`patient` raises the timeout from 1 s to etcd's own, which outlasts the freeze of 1.5 s."""
     write = ProbeProgress(member="m", client_url=member.client_url, patient=True)
     member.signal(signal.SIGSTOP)
     threading.Timer(1.5, member.signal, [signal.SIGCONT]).start()
@@ -90,15 +99,18 @@ def test_a_write_probe_with_an_extended_timeout_waits_for_a_briefly_frozen_membe
 
 
 def test_the_measured_response_time_includes_the_time_that_etcd_was_frozen(member):
+    """`response_delay` takes a timeout, and returns None if etcd does not respond within it."""
     member.signal(signal.SIGSTOP)
     assert response_delay(member.client_url, 0.1) is None
     threading.Timer(1.0, member.signal, [signal.SIGCONT]).start()
+    # The first call waits for the SIGCONT, and the second finds etcd running.
     assert response_delay(member.client_url, REQUEST_TIMEOUT) > response_delay(
         member.client_url, REQUEST_TIMEOUT
     )
 
 
 def test_the_leader_reports_how_much_of_its_log_each_member_has(member):
+    """The cluster has one member, which is the leader and lists itself among the `followers`."""
     probe = ProbeMember(member="m", client_url=member.client_url, with_followers=True)
     event = run_command(probe, probe_timeout=REQUEST_TIMEOUT)
     assert event.followers[member.member_id()].match_index >= event.health.commit_index
@@ -108,6 +120,10 @@ def test_the_leader_reports_how_much_of_its_log_each_member_has(member):
 def test_a_member_that_is_out_of_connections_answers_unless_it_is_frozen(
     version, secured, tmp_path, monkeypatch
 ):
+    """etcd keeps 150 of its 200 files for itself, so 70 idle clients use up its connections.
+
+    The scheduler's and the executor's requests still work, over connections opened earlier.
+    """
     monkeypatch.chdir(tmp_path)
     events = queue.SimpleQueue()
 

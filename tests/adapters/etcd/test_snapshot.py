@@ -85,7 +85,7 @@ def test_a_member_without_quorum_gives_a_complete_snapshot(version: str, tmp_pat
             check=True,
             env={"ETCDCTL_API": "3"},
         )
-        assert json.loads(process.stdout)["revision"] == 6
+        assert json.loads(process.stdout)["revision"] == 6  # a new etcd's 1, plus five puts
 
 
 # Fake servers
@@ -122,7 +122,10 @@ def test_streaming_a_large_snapshot_uses_bounded_memory() -> None:
 
 
 def test_a_wrong_hash_fails_before_the_last_bytes_are_yielded() -> None:
-    """The consumer then never has a snapshot that looks complete."""
+    """The server sends 32 zero bytes in place of the database's SHA-256.
+
+    The consumer must never have a snapshot that looks complete.
+    """
     with peer(serving(Answer(data=snapshot_messages(split_database(32 * 1024), bytes(32))))) as url:
         received: list[bytes] = []
         with LiveSnapshot(url, idle_seconds=60.0, seconds=60.0) as snapshot:
@@ -133,23 +136,31 @@ def test_a_wrong_hash_fails_before_the_last_bytes_are_yielded() -> None:
 
 @pytest.mark.parametrize("kept_bytes", [0, 10, 30_000, 200_000, -40])
 def test_a_truncated_stream_fails(kept_bytes: int) -> None:
-    """The snapshot fails whether the connection is lost or etcd reports success."""
+    """The server sends only `stream[:kept_bytes]`.
+
+    `snapshot_error` returns the failure's text.  Without trailers the connection is lost; with the
+    default trailers, etcd reports success.
+    """
     stream = b"".join(snapshot_messages(split_database(32 * 1024)))
     assert "was lost" in snapshot_error(serving(Answer(data=[stream[:kept_bytes]], trailers=None)))
     assert snapshot_error(serving(Answer(data=[stream[:kept_bytes]])))
 
 
 def test_a_missing_message_is_detected() -> None:
-    """The first message announces the total size."""
+    """The first message announces the total size, but only the hash follows it."""
     pieces = split_database(32 * 1024)
     sent = [snapshot_message(pieces[0], len(DATABASE) - len(pieces[0])), snapshot_message(DIGEST)]
+    # The total is the database's 256 KiB, plus 32 bytes of hash.
     assert "bytes of 262176" in snapshot_error(serving(Answer(data=sent)))
 
 
 def test_etcds_error_message_is_passed_on() -> None:
-    """The error may come before or in the middle of the stream."""
+    """The error may come before or in the middle of the stream.
+
+    The server's message has an encoded newline (%0A), which becomes a space.
+    """
     trailers = {"grpc-status": "14", "grpc-message": "etcdserver: stopped%0Aor so"}
-    for data in ([snapshot_message(b"x", 9)], []):
+    for data in ([snapshot_message(b"x", 9)], []):  # one byte, with 9 more to come
         error = snapshot_error(serving(Answer(data=data, trailers=trailers)))
         assert error == "no snapshot from etcd: refused: etcdserver: stopped or so"
     refused = Answer(headers={":status": "404"}, data=[b"Not Found"], trailers={})
@@ -160,6 +171,10 @@ def test_etcds_error_message_is_passed_on() -> None:
     "data", [b"<html>", framed(b"\x1a\x7fx"), framed(b"\x19"), framed(b"\xff\xff"), b"\1\0\0\0\0"]
 )
 def test_a_response_that_is_not_from_etcd_fails(data: bytes) -> None:
+    """`data` is no gRPC frame, a frame with malformed protobuf, or a compressed frame.
+
+    The second server responds in HTTP/1.1 instead of HTTP/2.
+    """
     assert "not an etcd response" in snapshot_error(serving(Answer(data=[data])))
     assert "lost in the middle of the stream" in snapshot_error(
         answering(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -167,6 +182,10 @@ def test_a_response_that_is_not_from_etcd_fails(data: bytes) -> None:
 
 
 def test_an_endless_or_stalled_stream_times_out() -> None:
+    """`seconds` limits the whole snapshot, and `idle_seconds` each pause.
+
+    The second argument of `snapshot_message` announces how many bytes remain.
+    """
 
     def stream_forever(connection: socket.socket) -> None:
         serving(Answer(data=iter(lambda: snapshot_message(bytes(1024), 1 << 40), b"")))(connection)

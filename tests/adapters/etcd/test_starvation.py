@@ -36,6 +36,11 @@ for _ in sys.stdin:
 
 @pytest.mark.parametrize("command", ["ProbeMember", "ProbeProgress"])
 def test_a_timeout_is_blamed_on_the_scheduler_only_if_it_was_suspended(command: str) -> None:
+    """A child process plays the scheduler, and probes a server that never responds.
+
+    For each line on its stdin, it sends one probe and prints why that probe failed.  With
+    `suspend`, the child is stopped for three times the probe's timeout.
+    """
     connected = threading.Event()
 
     def stay_silent(connection: socket.socket) -> None:

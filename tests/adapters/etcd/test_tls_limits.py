@@ -37,6 +37,11 @@ ONLY_CHACHA20 = (
 def test_an_adoption_and_a_write_probe_name_the_cause(
     tmp_path, monkeypatch, ca, server, options, cause
 ):
+    """etcd serves HTTPS with each of these TLS setups, but gRPC's TLS library refuses them.
+
+    `ca` and `server` are openssl's key options.  `Finder.find` examines a cluster for adoption, and
+    `prove_progress` is the write probe.
+    """
     monkeypatch.chdir(tmp_path)
     make_certificate("ca", ca)
     make_certificate("m", f"{server} -CA ca.crt -CAkey ca.key -addext subjectAltName=IP:127.0.0.1")

@@ -106,7 +106,10 @@ def test_a_probe_reads_fsync_metrics_without_credentials(auth_cluster: EtcdClust
 def test_the_write_probe_and_the_member_list_work_without_credentials(
     auth_cluster: EtcdCluster,
 ) -> None:
-    """The list also reports that access was denied."""
+    """`auth_cluster` has authentication enabled, and none of these calls has a user.
+
+    The list's `refusal` reports that etcd denied access, although the members could be listed.
+    """
     assert probe_write(auth_cluster) == ProgressMade(member="m")
     listing = Gateway(auth_cluster.members[0].client_url, REQUEST_TIMEOUT).list_members()
     assert {entry.name for entry in listing.members} == {"m0", "m1", "m2"}
@@ -164,6 +167,11 @@ def test_status_raises_an_access_error_if_etcd_denies_every_request() -> None:
 
 
 def test_a_user_with_the_role_root_may_do_everything(auth_cluster: EtcdCluster) -> None:
+    """`etcd_user()` is root.
+
+    "member not found" shows that the removal was authorized.  The write probe's event carries
+    root's token, but must not show it in logs.
+    """
     root = etcd_user()
     gateway = Gateway(auth_cluster.members[0].client_url, REQUEST_TIMEOUT, root)
     assert gateway.list_members().refusal == ""
@@ -179,7 +187,7 @@ def test_a_user_with_the_role_root_may_do_everything(auth_cluster: EtcdCluster) 
 def test_a_snapshot_requires_a_token(auth_cluster: EtcdCluster) -> None:
     """Executors get a token, because they have no password."""
     root, url = etcd_user(), auth_cluster.members[0].client_url
-    Gateway(url, REQUEST_TIMEOUT, root).list_members()
+    Gateway(url, REQUEST_TIMEOUT, root).list_members()  # logs in, which sets `root.token`
     with LiveSnapshot(url, idle_seconds=60, seconds=60, user_token=root.token) as snapshot:
         assert sum(map(len, snapshot)) == snapshot.size
     with pytest.raises(SnapshotFailed, match="user name is empty"):
@@ -247,7 +255,10 @@ def test_calls_keep_working_when_authentication_is_switched_off_and_on(
 
 
 def test_a_changed_password_is_read_again(auth_cluster: EtcdCluster) -> None:
-    """Until the file has the new password, logins fail, but that does not look like quorum loss."""
+    """`passwords` stands for the credentials file, which is updated later than etcd.
+
+    Until then logins fail, but the write probe succeeds, so this does not look like quorum loss.
+    """
     url, passwords = auth_cluster.members[0].client_url, ["secret"]
     root = EtcdUser(lambda: ("root", passwords[0]))
     gateway = Gateway(url, REQUEST_TIMEOUT, root)
@@ -261,7 +272,10 @@ def test_a_changed_password_is_read_again(auth_cluster: EtcdCluster) -> None:
 
 
 def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> None:
-    """The login outlasts the calls' timeouts.  A second login would slow a busy etcd further."""
+    """The fake etcd holds the login until `ready` is set, beyond each call's timeout of 0.5 s.
+
+    The calls must share that login, because a second one would slow a busy etcd further.
+    """
     logins, ready = [], threading.Event()
 
     def serve(connection: socket.socket) -> None:
@@ -294,7 +308,11 @@ def test_calls_made_during_a_slow_login_wait_for_it_and_report_no_denial() -> No
 
 
 def test_a_probe_logs_in_if_the_endpoints_that_need_no_login_fail(tmp_path: Path) -> None:
-    """The user has no token, as after any timeout.  Only a wrong password counts as a denial."""
+    """Without a token, a probe reads pages that need no login, such as /debug/vars.
+
+    The relay cuts that request, so the probe must log in.  Only a wrong password counts as a
+    denial.
+    """
 
     def drop_debug_vars(request: bytes) -> None:
         if b"/debug/vars" in request:
@@ -310,6 +328,7 @@ def test_a_probe_logs_in_if_the_endpoints_that_need_no_login_fail(tmp_path: Path
 
 
 def test_the_write_probe_succeeds_during_a_slow_login(tmp_path: Path) -> None:
+    """The relay holds every login until the test ends, so the probe has to do without a token."""
     finished = threading.Event()
 
     def delay_login(request: bytes) -> None:
@@ -359,9 +378,10 @@ def test_an_authentication_error_says_why_the_credentials_file_could_not_be_read
 def test_the_last_known_credentials_are_used_if_the_file_is_unreadable(
     auth_cluster: EtcdCluster,
 ) -> None:
-    """The file may have been a pipe, or is being replaced.
+    """`known` has the credentials from an earlier read: first a valid password, then an old one.
 
-    The read error is reported only if the login fails.
+    The file may have been a pipe, or is being replaced.  The read error is reported only if the
+    login fails.
     """
 
     def credentials() -> tuple[str, str]:
@@ -389,10 +409,10 @@ def test_an_auth_token_from_before_a_reseed_does_not_block_calls(
     root = etcd_user()
     with etcd_cluster(version, 1, tmp_path / "before") as before:
         url = before.members[0].client_url
-        for n in range(40):
+        for n in range(40):  # raises the raft index, which becomes part of the token
             etcdctl(version, url, "put", f"key-{n}", "value")
         enable_users(version, url, ROOT)
-        Gateway(url, REQUEST_TIMEOUT, root).list_members()
+        Gateway(url, REQUEST_TIMEOUT, root).list_members()  # root keeps this token
     with etcd_cluster(version, 1, tmp_path / "after") as after:
         url = after.members[0].client_url
         enable_users(version, url, ROOT)

@@ -80,7 +80,10 @@ def as_stored(revisions: Sequence[Revision]) -> list[tuple[bytes, bytes]]:
 
 
 def test_watch_delivers_exactly_what_etcd_stores(etcd: WatchedEtcd) -> None:
-    """The watch gets a backlog larger than HTTP/2's window in one message, then live changes."""
+    """The watch gets a backlog larger than HTTP/2's window in one message, then live changes.
+
+    `etcd.watch(after)` appends each revision above `after` to `etcd.delivered`.
+    """
     etcd.enable_users()
     client, operations = etcd.client, etcd.client.transactions
     after = etcd.put("before")
@@ -95,22 +98,27 @@ def test_watch_delivers_exactly_what_etcd_stores(etcd: WatchedEtcd) -> None:
     etcd.wait_for_revision(last)
 
     assert [revision.number for revision in etcd.delivered] == list(range(after + 1, last + 1))
+    # The first entry in etcd's database is the put from before the watch.
     assert as_stored(etcd.delivered) == etcd.stored_entries(b"key")[1:]
+    # The lease ID -5 is delivered as unsigned.  A TTL of 0 means that it was not looked up.
     assert [revision.leases for revision in etcd.delivered if revision.leases] == [
         ((2**64 - 5, 0),)
     ]
-    assert watcher.poll()[0] == last
+    assert watcher.poll()[0] == last  # the member's revision
 
     watcher.close()
     later_revisions: list[Revision] = []
     etcd.delivered, earlier_revisions = later_revisions, etcd.delivered
     etcd.watch(last)
     etcd.wait_for_revision(etcd.put("later"))
-    assert earlier_revisions[-1].number == last
+    assert earlier_revisions[-1].number == last  # the closed watch delivered nothing more
 
 
 def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: WatchedEtcd) -> None:
-    """There are more leases than fit in one request, and one ID is granted twice."""
+    """There are more leases than fit in one request, and one ID is granted twice.
+
+    `tail` collects the revisions, and queues their leases for the watch to look up.
+    """
     etcd.enable_users()
     for n in (*range(1, 121), -5):
         etcd.put(f"k{n}", lease=etcd.client.lease(600 + n, lease_id=n).id)
@@ -121,6 +129,7 @@ def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: WatchedEtcd) 
         until(lambda: (state := tail.state()).last == last and not state.awaits_ttls, "all TTLs")
         return [lease for revision in tail.as_segment().revisions for lease in revision.leases]
 
+    # These are pairs of ID and TTL.  The revoked lease has the TTL 0, and -5 becomes unsigned.
     expected = [*((n, 600 + n) for n in range(1, 120)), (120, 0), (2**64 - 5, 595)]
     with closing(
         Watch(
@@ -142,6 +151,11 @@ def test_watch_finds_the_ttl_of_each_lease_that_still_exists(etcd: WatchedEtcd) 
 def test_watch_detects_when_authentication_is_switched_on_or_off(
     etcd: WatchedEtcd, certificates: Path
 ) -> None:
+    """The certificate names root, so etcd accepts its calls with authentication on or off.
+
+    `poll` returns etcd's auth revision in `Users`.  Creating root has raised that to 4, and
+    disabling authentication raises it again, but enabling does not.
+    """
     root = identity_from_files(
         *(str(certificates / name) for name in ("ca.crt", "root.crt", "root.key"))
     )
@@ -159,6 +173,10 @@ def test_watch_detects_when_authentication_is_switched_on_or_off(
 def test_watch_works_without_a_metrics_endpoint(
     tmp_path: Path, certificates: Path, tls: bool
 ) -> None:
+    """--listen-client-http-urls moves /metrics away from the client URL.
+
+    The auth revision is then unknown, which `Users` shows as 0.
+    """
     ca, certificate, key = (str(certificates / name) for name in ("ca.crt", "m.crt", "m.key"))
     scheme, tls_identity = (
         ("https", identity_from_files(ca, certificate, key)) if tls else ("http", None)
@@ -179,6 +197,10 @@ def test_watch_works_without_a_metrics_endpoint(
 
 
 def test_watch_detects_auth_changes_without_adding_raft_entries(etcd: WatchedEtcd) -> None:
+    """`poll()[1]` is etcd's auth revision, and whether authentication is enabled.
+
+    After each change it must match etcd's database, without a raft entry or a log line about users.
+    """
     watcher = etcd.watch(1)
 
     def disable() -> None:
@@ -214,6 +236,7 @@ def test_watch_fails_if_a_revision_that_it_needs_was_compacted(etcd: WatchedEtcd
 def test_watch_fails_on_an_oversized_message(
     etcd: WatchedEtcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The watch cannot get past that revision, so it fails as it does after a compaction."""
     monkeypatch.setattr(watch, "MESSAGE_BYTES_MAX", 10_000)
     watcher = etcd.watch(1)
     watcher.poll()
@@ -224,6 +247,10 @@ def test_watch_fails_on_an_oversized_message(
 
 
 def test_watch_reports_a_wrong_cluster_or_missing_permission(etcd: WatchedEtcd) -> None:
+    """`etcd.watch(1)` watches all keys after revision 1, as root unless `user` is given.
+
+    "" means no user, "other" has no role, and "unknown" does not exist.
+    """
     etcd.put("a")
     assert "another cluster answers" in str(wait_for_failure(etcd.watch(1, cluster_id="1" * 16)))
     etcd.add_user("other")
@@ -239,6 +266,7 @@ def test_watch_reports_a_wrong_cluster_or_missing_permission(etcd: WatchedEtcd) 
 def test_watch_fails_when_the_member_is_frozen_or_gone(
     etcd: WatchedEtcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """`LOOK_SECONDS` is the timeout of a poll.  A dead member does not mean lost revisions."""
     watcher = etcd.watch(1)
     watcher.poll()
     etcd.process.signal(signal.SIGSTOP)
@@ -252,7 +280,10 @@ def test_watch_fails_when_the_member_is_frozen_or_gone(
 def test_watch_fails_if_etcd_has_a_new_revision_that_is_not_delivered(
     etcd: WatchedEtcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An idle stream is no failure."""
+    """The callback blocks until `resume` is set, so the watch is stuck at its first revision.
+
+    `STALL_SECONDS` of 0 tolerates no delay.  Even so, polls succeed while nothing is written.
+    """
     monkeypatch.setattr(watch, "STALL_SECONDS", 0.0)
     resume = threading.Event()
     stuck = Watch(
@@ -286,18 +317,19 @@ def test_watch_continues_when_the_database_is_full(
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_watch_needs_no_quorum(version: str, tmp_path: Path) -> None:
-    """Without a leader the TTL is unknown, but the revision is still delivered."""
+    """Killing the leader of two members leaves the watched follower without a quorum."""
     with etcd_cluster(version, 2, tmp_path, FAST_LOGIN) as cluster, ExitStack() as stack:
         leader = cluster.leading()
         etcd = WatchedEtcd(next(m for m in cluster.members if m is not leader), None, stack)
         etcd.add_root()
         etcd.enable_users()
         user = EtcdUser(lambda: ("root", "secret"))
-        Gateway(etcd.url, REQUEST_TIMEOUT, user).check_read_access()
+        Gateway(etcd.url, REQUEST_TIMEOUT, user).check_read_access()  # logs in
         last = etcd.put("a", lease=etcd.client.lease(600, lease_id=7).id)
         leader.kill()
         watcher = Watch(etcd.url, etcd.cluster_id, 1, etcd.delivered.extend, user=user)
         stack.callback(watcher.close)
         etcd.wait_for_revision(last)
+        # The revision is delivered with lease 7, whose TTL is unknown (0).
         assert [revision.leases for revision in etcd.delivered] == [((7, 0),)]
-        assert watcher.poll() == (last, Users(4, enabled=True))
+        assert watcher.poll() == (last, Users(4, enabled=True))  # 4 is the auth revision

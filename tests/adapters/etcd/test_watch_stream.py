@@ -59,6 +59,11 @@ def _long_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_watch_delivers_all_revisions_before_a_fault(
     fault: bytes, trailers: dict[str, str] | None, misses_revisions: bool, message: str
 ) -> None:
+    """The watch starts after revision 4, and expects the cluster ID 7.
+
+    `watch_response` takes the revision of each event.  The server sends revisions 4 to 6, split
+    inside a message, and then `fault`.  Only a wrong revision number counts as lost history.
+    """
     good = watch_response(created=True) + watch_response(4, 4, 5) + watch_response(6, 6)
     delivered, error = watch_until_error(
         serving(Answer(data=[good[:20], good[20:] + fault], trailers=trailers))

@@ -50,6 +50,10 @@ def member():
 
 
 def test_auth_status_is_not_cached_while_raft_entries_are_unapplied(member):
+    """`member` is a fake etcd, whose commit index and applied index start out equal.
+
+    etcd may confirm a change of its users before it raises the applied index.
+    """
     with closing(WatchedMember(member.url, "7", None, None)) as watched:
 
         def auth_enabled():
@@ -65,4 +69,4 @@ def test_auth_status_is_not_cached_while_raft_entries_are_unapplied(member):
 
         checks = member.auth_checks
         assert auth_enabled() is True
-        assert member.auth_checks == checks
+        assert member.auth_checks == checks  # with all entries applied, the cache is used

@@ -81,17 +81,22 @@ def make_finder(
 def test_the_masters_summary_and_task_list_suffice_to_find_the_cluster(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
+    """The stub master lists one task, for the real `etcd`.  No scheduler is running."""
     mesos_master = master(servers, etcd)
     cluster = make_finder(mesos_master).find()
     assert cluster.client_urls == (url_of(etcd),)
     assert cluster.cluster_id == id_of(etcd)
-    assert mesos_master.asked == [SUMMARY, TASKS]
+    assert mesos_master.asked == [SUMMARY, TASKS]  # /state-summary and /tasks
 
 
 def test_the_master_is_read_only_once_while_the_scheduler_responds(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The single read gets the framework's ID."""
+    """The single read, of /state-summary and /tasks, gets the framework's ID.
+
+    `master` and `scheduler` start stubs that describe the real `etcd`, and record the paths in
+    `asked`.
+    """
     mesos_master, admin_server = master(servers, etcd), scheduler(servers, etcd)
     finder = make_finder(mesos_master, admin_server)
     for _ in range(3):
@@ -122,36 +127,41 @@ def test_a_members_loopback_url_is_replaced_by_the_url_that_the_scheduler_report
 ) -> None:
     """External members may advertise etcd's default, http://localhost:2379.
 
-    At that address the proxy would connect to itself.
+    At that address the proxy would connect to itself.  Here etcd advertises 127.0.0.1, and the stub
+    scheduler reports 0.0.0.0 in its place.
     """
     url = url_of(etcd).replace("127.0.0.1", "0.0.0.0")
     reported_member = {"id": etcd.members[0].member_id(), "clientURL": url}
     admin_server = scheduler(servers, etcd, members=[reported_member])
     finder = make_finder(master(servers, etcd), admin_server)
     assert finder.find().client_urls == (url,)
-    admin_server.bodies.clear()
+    admin_server.bodies.clear()  # the scheduler stops responding
     assert finder.find().client_urls == (url,)
 
 
 def test_the_schedulers_address_is_looked_up_once_at_the_mesos_master(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The framework's web UI link has the form that the original project's Marathon file uses."""
+    """The stub master lists no task, so only its web UI link can lead to the cluster.
+
+    The link ends in /stats, as it does in the original project's Marathon file.
+    """
     admin_server = scheduler(servers, etcd)
     mesos_master = master(servers, webui=f"http://{admin_server.address}/stats")
     finder = make_finder(mesos_master)
     cluster = finder.find()
     assert finder.find() == cluster
-    assert mesos_master.asked == [SUMMARY, TASKS]
+    assert mesos_master.asked == [SUMMARY, TASKS]  # one read for both lookups
 
 
 def test_the_finder_asks_the_next_scheduler_if_the_first_is_a_standby(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
+    """The stub master lists no task, so the member's URL can only come from a scheduler."""
     standby, admin_server = scheduler(servers, etcd, role="standby"), scheduler(servers, etcd)
     mesos_master = master(servers)
     assert make_finder(mesos_master, standby, admin_server).find().client_urls == (url_of(etcd),)
-    assert mesos_master.asked == [SUMMARY, TASKS]
+    assert mesos_master.asked == [SUMMARY, TASKS]  # a single read
 
 
 def test_finding_a_tls_cluster_without_certificates_fails_and_asks_for_them(
@@ -171,12 +181,13 @@ def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
     mesos_master = master(servers, etcd)
     finder = make_finder(mesos_master, admin_server, clock=clock)
     assert finder.find().cluster_id == id_of(etcd)
-    admin_server.bodies.clear()
-    for clock.now in range(20):
+    admin_server.bodies.clear()  # the scheduler stops responding
+    for clock.now in range(20):  # the reads of the master become rare
         finder.find()
     requests_before = len(mesos_master.asked)
     clock.now += 2
     leader = scheduler(servers, other_etcd)
+    # The old scheduler returns as a standby.  `holder` names the active one.
     admin_server.bodies["/stats"] = stats(
         role="standby", holder=f"h, process 1, admin {leader.address}"
     )
@@ -188,7 +199,7 @@ def test_the_finder_follows_a_standbys_pointer_to_the_active_scheduler(
 def test_the_finder_reads_the_full_state_of_a_mesos_master_without_state_summary(
     servers: list[Server], etcd: EtcdCluster, path: str
 ) -> None:
-    """Old masters have no /state-summary."""
+    """Old masters have no /state-summary (a body of None gives 404), but /state or /state.json."""
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     state = {"slaves": [], "frameworks": [framework]}
     mesos_master = master(servers, others={SUMMARY: None, path: state})
@@ -199,7 +210,10 @@ def test_the_finder_reads_the_full_state_of_a_mesos_master_without_state_summary
 def test_a_master_that_cannot_filter_tasks_is_asked_for_its_state(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The task list of such a master may be incomplete."""
+    """/tasks is asked for framework fw-1, but returns a task of fw-2.
+
+    The master has thus ignored the filter, and its task list may be incomplete.
+    """
     framework = {"id": "fw-1", "name": "etcd-c", "active": True, "tasks": [task(1, url_of(etcd))]}
     others = [task(9, "http://127.0.0.1:1", framework_id="fw-2")]
     bodies = {TASKS: {"tasks": others}, STATE: {"slaves": [], "frameworks": [framework]}}
@@ -223,14 +237,14 @@ def test_if_two_clusters_respond_the_finder_uses_the_one_that_the_scheduler_repo
         finder = make_finder(mesos_master, admin_server)
         cluster = finder.find()
         assert cluster.client_urls == (url_of(announced),)
-        admin_server.bodies.clear()
+        admin_server.bodies.clear()  # the scheduler stops responding
         assert finder.find() == cluster
 
 
 def test_the_finder_never_returns_to_an_old_cluster_once_the_scheduler_reports_a_new_one(
     servers: list[Server], etcd: EtcdCluster, other_etcd: EtcdCluster
 ) -> None:
-    """The finder never returns to the old cluster, even if only the old one responds."""
+    """The old cluster, `etcd`, responds throughout, while the new one is unreachable at first."""
     admin_server = scheduler(servers, etcd)
     finder = make_finder(master(servers, etcd), admin_server)
     assert finder.find().cluster_id == id_of(etcd)
@@ -241,9 +255,9 @@ def test_the_finder_never_returns_to_an_old_cluster_once_the_scheduler_reports_a
     }
     with pytest.raises(NotFound, match="connection refused") as caught:
         finder.find()
-    assert caught.value.outdated
+    assert caught.value.outdated  # clients must leave the old cluster
     saved_bodies = dict(admin_server.bodies)
-    admin_server.bodies.clear()
+    admin_server.bodies.clear()  # the scheduler stops responding
     with pytest.raises(NotFound, match="has not announced"):
         finder.find()
     admin_server.bodies.update(saved_bodies)
@@ -260,7 +274,7 @@ def test_a_responding_cluster_is_not_used_if_the_scheduler_reports_another_clust
     finder = make_finder(master(servers, etcd), admin_server)
     with pytest.raises(NotFound, match="has not announced"):
         finder.find()
-    admin_server.bodies.clear()
+    admin_server.bodies.clear()  # the scheduler stops responding
     for _ in range(2):
         with pytest.raises(NotFound, match="has not announced"):
             finder.find()
@@ -274,7 +288,7 @@ def test_the_cluster_is_not_used_during_a_reseed(servers: list[Server], etcd: Et
     admin_server.bodies["/stats"] |= {"phase": "reseeding", "why": "holds"}
     with pytest.raises(NotFound, match="is replacing the cluster with a new one: holds") as caught:
         finder.find()
-    assert caught.value.outdated
+    assert caught.value.outdated  # clients must leave the cluster for now
     admin_server.bodies["/stats"] |= {"phase": "healthy"}
     assert finder.find() == cluster
 
@@ -291,7 +305,7 @@ def test_a_scheduler_that_is_still_starting_does_not_invalidate_the_last_found_c
         NotFound, match="has no cluster to announce yet: loads the record"
     ) as caught:
         finder.find()
-    assert not caught.value.outdated
+    assert not caught.value.outdated  # clients may keep using the last cluster
 
 
 @pytest.mark.parametrize(
@@ -309,6 +323,10 @@ def test_a_scheduler_that_is_still_starting_does_not_invalidate_the_last_found_c
 def test_failing_to_find_the_cluster_gives_a_one_line_reason(
     servers: list[Server], bodies: dict[str, Any], message: str
 ) -> None:
+    """`bodies` replaces the stub master's responses by path.
+
+    None gives 404, and 7 is malformed.
+    """
     mesos_master = master(servers, others=bodies)
     with pytest.raises(NotFound, match=message) as caught:
         make_finder(mesos_master).find()
@@ -364,6 +382,7 @@ def test_the_admin_port_has_a_default() -> None:
 def test_the_finder_ignores_stats_that_are_malformed_or_not_from_the_active_scheduler(
     servers: list[Server], body: Any
 ) -> None:
+    """The finder looks for cluster "c".  The master lists no task, so no other source is left."""
     servers.append(Server({"/stats": body}))
     finder = make_finder(master(servers), servers[0])
     with pytest.raises(NotFound):
@@ -390,6 +409,11 @@ def test_a_tls_certificate_that_does_not_match_its_key_yet_is_a_retryable_error(
 def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_scheduler(
     servers, other_etcd
 ) -> None:
+    """With `tls_passthrough`, the finder cannot ask the members, which require TLS.
+
+    The IDs are the positions in `changes`.  The learner (3) and the corrupt member (4) are left
+    out.
+    """
     url = f"https://127.0.0.1:{free_port()}"
     voter = {"name": "m", "role": "voter", "clientURL": url, "peerURL": url, "serving": True}
     leaving = {"leaving": "drain", "draining": True}
@@ -402,16 +426,21 @@ def test_without_a_client_certificate_the_finder_gets_the_voters_from_the_schedu
     assert finder.advice == Advice(
         not_serving=frozenset("1"), leaving=frozenset("2"), draining=frozenset("2")
     )
-    active.bodies.clear()
+    active.bodies.clear()  # the scheduler stops responding
     with pytest.raises(NotFound, match="needs a running scheduler") as failure:
         finder.find()
-    assert not failure.value.outdated
+    assert not failure.value.outdated  # clients may keep using the last cluster
 
 
 @pytest.mark.parametrize("scheduler_returns", [False, True])
 def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only_if_fresh(
     servers, other_etcd, tmp_path, scheduler_returns
 ) -> None:
+    """The scheduler `former` stops, and the master is slow to name its `successor`.
+
+    If `former` returns, one lookup leaves the master's late answer unused.  That answer is then too
+    old, so the master must be asked for the framework a second time.
+    """
     former, successor = scheduler(servers, other_etcd), scheduler(servers, other_etcd)
     mesos_master, clock = master(servers, other_etcd, webui=f"http://{former.address}"), Clock()
     target = LookupTarget(cluster_name="c", framework_name="etcd-c")
@@ -423,10 +452,11 @@ def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only
     mesos_master.on_get = lambda peer: released.wait(LIMIT) and answer(peer)
     [framework] = mesos_master.bodies[FRAMEWORK]["frameworks"]
     framework["webui_url"] = f"http://{successor.address}"
-    announcement = former.bodies.pop("/stats")
+    announcement = former.bodies.pop("/stats")  # `former` stops responding
     for clock.now in (100, 200):
         assert finder.find() == cluster
     released.set()
+    # The read of the master runs in a thread of that name.
     until(lambda: "master" not in {thread.name for thread in threading.enumerate()})
     assert mesos_master.asked == [SUMMARY, TASKS, FRAMEWORK]
 
@@ -434,7 +464,7 @@ def test_a_proxys_lookups_go_on_while_the_master_is_slow_and_use_its_answer_only
         former.bodies["/stats"] = announcement
         clock.now += 10
         finder.find()
-        former.bodies.clear()
+        former.bodies.clear()  # `former` stops again
         clock.now += 10
     until(lambda: finder.find() and successor.asked, "the new scheduler is asked")
     assert mesos_master.asked.count(FRAMEWORK) == (2 if scheduler_returns else 1)

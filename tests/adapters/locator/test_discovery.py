@@ -86,7 +86,7 @@ def masters() -> Iterator[MasterElection]:
 def test_discover_finds_all_voters_and_the_client_survives_losing_one(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """The master lists only one member."""
+    """The stub master lists only one of the three members, whose member list has the others."""
     cluster = discovery.discover(master(servers, etcd).address, "c")
     assert sorted(cluster.client_urls) == sorted(m.client_url for m in etcd.members)
     assert sorted(voter.name for voter in cluster.voters) == ["m0", "m1", "m2"]
@@ -95,6 +95,7 @@ def test_discover_finds_all_voters_and_the_client_survives_losing_one(
         first = next(m for m in etcd.members if m.client_url == cluster.client_urls[0])
         first.kill()
         until(lambda: _can_read(client), "another member answers")
+        # Restart the member, because other tests share this cluster.
         first.start(",".join(f"{m.name}={m.peer_url}" for m in etcd.members), options=etcd.options)
         until(first.leader, "the first member serves again")
 
@@ -118,7 +119,7 @@ def test_discovery_needs_no_login_and_the_client_works_with_a_password(
 def test_the_client_accepts_responses_above_the_default_grpc_limit(
     servers: list[Server], etcd: EtcdCluster
 ) -> None:
-    """etcd's own clients accept them too."""
+    """gRPC's default limit is 4 MiB, and this response has 5.  etcd's own clients accept it too."""
     with discovery.connect(discovery.discover(master(servers, etcd).address, "c")) as client:
         for number in range(5):
             client.put(f"many/{number}", "x" * MEBIBYTE)
@@ -137,6 +138,10 @@ def _can_read(client: object) -> bool:
 def test_discovery_through_zookeeper_follows_a_master_failover(
     servers: list[Server], masters: MasterElection, etcd: EtcdCluster
 ) -> None:
+    """`masters` registers the stub masters in a real ZooKeeper, where the first candidate leads.
+
+    `asked` lists the requests that a master has received.
+    """
     first, second = master(servers, etcd), master(servers, etcd)
     leading = masters.add_candidate(first.address)
     masters.add_candidate(second.address)
@@ -151,6 +156,10 @@ def test_discovery_through_zookeeper_follows_a_master_failover(
 def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
     servers: list[Server], masters: MasterElection, etcd: EtcdCluster, tmp_path: Path
 ) -> None:
+    """Each `tls_front` is a TLS proxy with its own CA, which requires a client certificate.
+
+    `_tls_arguments` names its files, as in `mesos_ca_file` and `zk_key_file`.
+    """
     plain = real_zookeeper.shared_servers(1).servers[0].address
     (tmp_path / "zk").mkdir()
     with (
@@ -173,7 +182,10 @@ def test_mesos_and_zookeeper_are_each_reached_with_their_own_tls_files(
 def test_a_user_certificate_works_without_a_password(
     servers: list[Server], tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str
 ) -> None:
-    """Discovery works both before and after authentication is enabled."""
+    """Discovery works both before and after authentication is enabled.
+
+    With -as-user, the certificate's common name is root, which etcd accepts as a login.
+    """
     monkeypatch.chdir(tmp_path)
     ctl.run(["ca", "init"], {})
     ctl.run(["client-cert", "m", f"-serves=127.0.0.1,{members_name('etcd-c')}"], {})
@@ -288,6 +300,7 @@ def test_a_watch_yields_once_per_change_and_stops_when_closed(
                     lambda: len(seen) == 1 and len(admin_server.asked) > min_requests,
                     "several lookups have yielded one cluster",
                 )
+                # The scheduler now announces another cluster.
                 admin_server.bodies["/stats"] = scheduler(servers, other_etcd).bodies["/stats"]
                 until(lambda: len(seen) == 2, "the watch yields the new cluster")
             finally:

@@ -25,13 +25,17 @@ def file_in(folder, master="m:5050", cluster="c", framework="etcd-c"):
 
 @pytest.mark.parametrize("other", [{"master": "n:1"}, {"cluster": "d"}, {"framework": "f" * 200}])
 def test_each_master_and_name_has_its_own_file(tmp_path, caplog, other):
+    """`other` changes the master, the cluster's name or the framework's name of the second file.
+
+    Each file also names its owner inside, so a renamed file is rejected.
+    """
     own_file, other_file = file_in(tmp_path), file_in(tmp_path, **other)
     own_file.save(MEMORY)
     [own_path] = tmp_path.iterdir()
     assert other_file.load() is None
     other_file.save(evolve(MEMORY, cluster_id=OTHER_ID))
     assert file_in(tmp_path).load() == MEMORY
-    own_file.save(None)
+    own_file.save(None)  # deletes the file
     [other_path] = tmp_path.iterdir()
     assert not caplog.records
     other_path.rename(own_path)
@@ -50,6 +54,7 @@ def test_each_master_and_name_has_its_own_file(tmp_path, caplog, other):
     ],
 )
 def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, change, message):
+    """`change` damages the saved JSON, in which 31001 is a member's port, or raises its version."""
     file_in(tmp_path).save(MEMORY)
     [path] = tmp_path.iterdir()
     path.write_bytes(change(path.read_bytes()))
@@ -63,7 +68,7 @@ def test_an_unusable_file_causes_one_warning_and_is_replaced(tmp_path, caplog, c
 
 def test_an_unwritable_folder_causes_one_warning_and_is_tried_again(tmp_path, caplog):
     folder = tmp_path / "state"
-    folder.touch()
+    folder.touch()  # a file is in the folder's place
     file = file_in(folder)
     assert file.load() is None
     file.save(MEMORY)

@@ -63,7 +63,10 @@ def master(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[str]:
 def test_a_denied_reserve_or_create_fails_the_task_with_the_masters_reason(
     master: str, new_scheduler: SchedulerFactory, posted: Posted, operation: str, permission: str
 ) -> None:
-    """The message must not suggest that the agent is too small."""
+    """A real master's ACL denies `operation`, on which the task's resources depend.
+
+    The task's error must name the permission, and not suggest that the agent is too small.
+    """
     scheduler = new_scheduler(master, framework=evolve(FRAMEWORK, roles=(ROLE,)))
     scheduler.submit(Subscribe(framework_id=""))
     claim = Claim(
@@ -93,7 +96,11 @@ def test_a_denied_reserve_or_create_fails_the_task_with_the_masters_reason(
 def test_an_acl_that_hides_frameworks_leaves_maintenance_readable(
     master: str, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Even the scheduler's own framework is hidden."""
+    """Even the scheduler's own framework is hidden.
+
+    `MAINTENANCE_WINDOW` is for node7 at 10.0.0.7.  It starts at the Unix time 10**9, and lasts 1000
+    s.
+    """
     new_scheduler(master).submit(Subscribe(framework_id=""))
     next_event_of_type(posted, Subscribed)
     reader = MasterStateReader(

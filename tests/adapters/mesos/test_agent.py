@@ -58,6 +58,7 @@ def port(agent: ScriptedAgent, posted: Posted) -> Iterator[MesosExecutor]:
 def test_events_from_the_agent_are_passed_to_the_executor_in_order(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
+    """`port` is the executor's adapter.  `posted.next` asserts the type of its next event."""
     port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     agent.launch("etcd-1-1", b"data")
@@ -66,11 +67,11 @@ def test_events_from_the_agent_are_passed_to_the_executor_in_order(
     assert json.loads(launched.task_info)["name"] == "etcd-server"
     agent.kill("etcd-1-1")
     assert posted.next(ev.KillAsked) == ev.KillAsked(task_id="etcd-1-1", grace_seconds=None)
-    agent.kill("etcd-1-1", 2.5)
+    agent.kill("etcd-1-1", 2.5)  # with a grace period
     assert posted.next(ev.KillAsked).grace_seconds == 2.5
     agent.send({"type": "MESSAGE", "message": {"data": base64.b64encode(b"hello").decode()}})
     assert posted.next(ev.MessageReceived).data == b"hello"
-    agent.send({"type": "HEARTBEAT"})
+    agent.send({"type": "HEARTBEAT"})  # causes no event
     agent.send({"type": "SHUTDOWN"})
     posted.next(ev.ShutdownAsked)
 
@@ -123,6 +124,7 @@ def test_every_call_carries_the_authentication_token(
 def test_an_update_reaches_the_agent_intact_and_is_acknowledged(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor
 ) -> None:
+    """`UPDATE` is an unhealthy TASK_RUNNING, with the message "m" and the data {"pid": "1"}."""
     port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
     port.submit(SendUpdate(update=UPDATE))
@@ -148,7 +150,7 @@ def test_resubscribing_resends_unacknowledged_updates_unchanged(
     first = agent.next_update()
     agent.cut()
     posted.next(ev.Disconnected)
-    agent.next_subscription()
+    agent.next_subscription()  # discards the first SUBSCRIBE call
     task = '{"task_id": {"value": "etcd-1-1"}}'
     port.submit(Subscribe(tasks=(task,), updates=(UPDATE,)))
     posted.next(ev.Subscribed)
@@ -173,10 +175,10 @@ def test_a_lost_subscription_is_reported_once_and_not_renewed(
     port: MesosExecutor,
     disconnect: Callable[[ScriptedAgent], None],
 ) -> None:
-    """The core decides whether to subscribe again."""
+    """The adapter must not subscribe again by itself, because the executor's logic decides that."""
     port.submit(SUBSCRIBE)
     posted.next(ev.Subscribed)
-    agent.next_subscription()
+    agent.next_subscription()  # takes the first SUBSCRIBE call out of `agent.subscriptions`
     disconnect(agent)
     posted.next(ev.Disconnected)
     port.submit(SendUpdate(update=UPDATE))
@@ -192,6 +194,7 @@ def test_a_lost_subscription_is_reported_once_and_not_renewed(
 def test_a_refused_subscription_is_reported_as_a_disconnect_with_the_reason(
     agent: ScriptedAgent, posted: Posted, port: MesosExecutor, status: int, text: str
 ) -> None:
+    """Only 400 counts as `rejected`, which means that the agent does not know this executor."""
     agent.refuses = (status, text)
     port.submit(SUBSCRIBE)
     disconnected = posted.next(ev.Disconnected)

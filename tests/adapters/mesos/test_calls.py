@@ -145,6 +145,7 @@ def test_each_command_is_sent_as_its_mesos_v1_api_call(
     kind: str,
     body: dict[str, Any],
 ) -> None:
+    """`CALLS` pairs each command with the type and the JSON body that the master must receive."""
     subscribed.submit(command)
     assert posted.next(CommandDone).command == command
     expected = {"type": kind, "framework_id": {"value": FRAMEWORK_ID}, **body}
@@ -208,6 +209,7 @@ def test_http_errors_are_classified_as_failed_or_outcome_unknown(
     master.on_call = lambda peer: peer.answer(status, body)
     subscribed.submit(Revive())
     assert message in posted.next(outcome).reason
+    # The subscription has survived the error.
     master.on_call = lambda peer: peer.answer("202 Accepted")
     subscribed.submit(Revive())
     posted.next(CommandDone)
@@ -260,7 +262,10 @@ def test_a_call_that_times_out_has_an_unknown_outcome(
 def test_calls_queued_behind_a_hanging_call_time_out_without_being_sent(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Each command finishes within twice the call timeout, however long the queue is."""
+    """The master never answers a call, and calls are sent one at a time with a timeout of 0.3 s.
+
+    Each command finishes within twice that timeout, however long the queue is.
+    """
     master.on_call = Peer.hold
     scheduler = new_scheduler(master.address, limits=SHORT_CALL_TIMEOUT)
     scheduler.submit(Subscribe(framework_id=""))
@@ -270,12 +275,13 @@ def test_calls_queued_behind_a_hanging_call_time_out_without_being_sent(
     posted.next(CommandUnknown)
     outcomes = [posted.next(CommandFailed | CommandUnknown) for _ in range(19)]  # type: ignore[arg-type]
     assert any(isinstance(o, CommandFailed) and "after 0.3 s" in o.reason for o in outcomes)
-    assert len(master.types()) < 5
+    assert len(master.types()) < 5  # few of the 20 calls were sent
 
 
 def test_a_call_whose_connection_is_refused_is_reported_as_a_definite_failure(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
+    """The master stops listening, but the subscription stays open.  The call is never sent."""
     address = master.address
     master._listener.shutdown(2)
     master._listener.close()

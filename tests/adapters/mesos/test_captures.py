@@ -43,7 +43,11 @@ def test_a_whole_framework_lifetime_is_decoded_without_skipping_an_event(
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """See life.console.txt: offers, launches and kills, until another scheduler takes over."""
+    """The capture has a real master's offers and updates, until another scheduler takes over.
+
+    `replay_capture` sends it to the adapter, and returns the events. life.console.txt describes the
+    run.
+    """
     events = replay_capture("stream_life.raw", master, new_scheduler, posted)
     raw = (CAPTURES / "stream_life.raw").read_bytes()
     counts = Counter(type(event) for event in events)
@@ -62,7 +66,10 @@ def test_a_whole_framework_lifetime_is_decoded_without_skipping_an_event(
 def test_a_returning_agents_task_goes_from_unreachable_to_running(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Mesos sends RESCIND on the disconnect, then UNREACHABLE and FAILURE, and finally RUNNING."""
+    """The capture is a real master's stream while an agent is cut off and then returns.
+
+    Mesos sends RESCIND on the disconnect, then UNREACHABLE and FAILURE, and finally RUNNING.
+    """
     events = replay_capture("stream_ha_partition_aware.raw", master, new_scheduler, posted)
     kinds = [type(event) for event in events]
     states = [event.status.state for event in events if isinstance(event, TaskUpdated)]

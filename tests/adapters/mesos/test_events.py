@@ -70,6 +70,7 @@ def subscribe_to(
 def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
+    """`subscribe_to` makes the master send these events.  `posted.next` returns them in order."""
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
     message = {
         "agent_id": agent,
@@ -106,14 +107,14 @@ def test_each_mesos_event_except_heartbeats_is_passed_to_the_scheduler_once(
     assert posted.next(AgentLost).agent_id == "agent-1"
     executor_lost = ExecutorLost(agent_id="agent-1", executor_id="etcd-1", wait_status=9)
     assert posted.next(ExecutorLost) == executor_lost
-    assert posted.next(ExecutorLost).wait_status == -1
+    assert posted.next(ExecutorLost).wait_status == -1  # the last FAILURE has no status
     posted.assert_no_more_events()
 
 
 def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Truncated data could not be decoded."""
+    """Messages are cut to 2000 characters.  Data is dropped, as it is useless when truncated."""
     long_text = base64.b64encode(bytes(1_000_000)).decode()
     agent, executor = {"value": "agent-1"}, {"value": "etcd-1"}
     message = {"agent_id": agent, "executor_id": executor, "data": long_text}
@@ -128,6 +129,7 @@ def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
         },
         {"type": "ERROR", "error": {"message": long_text}},
     )
+    # The executor's MESSAGE is dropped, so the update is the first event.
     status = posted.next(TaskUpdated).status
     assert (len(status.message), status.data) == (2000, "")
     assert len(posted.next(FrameworkRefused).message) == 2000
@@ -185,6 +187,10 @@ def test_a_malformed_event_is_logged_and_skipped(
     caplog: pytest.LogCaptureFixture,
     event: object,
 ) -> None:
+    """The valid `FINAL_OFFER` (o-99) follows the bad event, and must be the next to be posted.
+
+    The last case is a second SUBSCRIBED.
+    """
     subscribe_to(master, new_scheduler, posted, event, FINAL_OFFER)
     assert posted.next(OffersReceived).offers[0].id == "o-99"
     skipped = [record for record in caplog.records if record.message.startswith("skipped")]
@@ -212,7 +218,10 @@ def test_a_recordio_frame_that_is_not_json_is_skipped(
 def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """An offer counts as empty if its resources could not be sent back unchanged."""
+    """The events are sent in Latin-1, and each invalid byte becomes U+FFFD.
+
+    An offer counts as empty if its resources could not be sent back unchanged.
+    """
     city = {"name": "city", "type": "TEXT", "text": {"value": "M\xfcnchen"}}
     reserved = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.0}, "role": "\xfc"}
     events = [
@@ -244,7 +253,11 @@ def test_offers_and_updates_with_invalid_utf8_still_reach_the_scheduler(
 def test_one_bad_offer_does_not_spoil_the_others(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """The bad offer is skipped.  An OFFERS event with only bad offers is not posted."""
+    """The bad offer is skipped.
+
+    An OFFERS event with only bad offers is not posted.  `offer(n)` has the ID o-n, and
+    `FINAL_OFFER` is o-99.
+    """
     bad: list[Any] = [{}, 7, offer(5, resources=[{}]), offer(6, attributes=[{"type": "SCALAR"}])]
     subscribe_to(
         master,
@@ -311,7 +324,7 @@ def test_inverse_offers_and_their_rescinding_are_passed_to_the_scheduler(
 def test_unreadable_inverse_offers_are_declined_at_once(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """An unanswered inverse offer would stay open."""
+    """These inverse offers have only an ID.  If unanswered, they would stay open."""
     inverse = {"inverse_offers": [{"id": {"value": "io-1"}}, {"id": {"value": "io-2"}}]}
     subscribe_to(
         master,
@@ -344,11 +357,11 @@ def test_a_mesos_error_event_is_reported_and_ends_the_subscription(
 @pytest.mark.parametrize(
     ("last_bytes", "message"),
     [
-        (b"", "closed the connection"),
-        (b"5\r\n100\n{\r\n", "closed the connection"),
-        (b"ff\r\n100\n{", "closed the connection"),
-        (b"0\r\n\r\n", "ended the event stream"),
-        (b"zz\r\n", "not an HTTP response"),
+        (b"", "closed the connection"),  # between two chunks
+        (b"5\r\n100\n{\r\n", "closed the connection"),  # inside a record
+        (b"ff\r\n100\n{", "closed the connection"),  # inside a chunk
+        (b"0\r\n\r\n", "ended the event stream"),  # the last chunk
+        (b"zz\r\n", "not an HTTP response"),  # an invalid chunk size
     ],
 )
 def test_a_closed_event_stream_is_reported_as_one_disconnect_and_later_calls_fail(
@@ -358,6 +371,7 @@ def test_a_closed_event_stream_is_reported_as_one_disconnect_and_later_calls_fai
     last_bytes: bytes,
     message: str,
 ) -> None:
+    """The master sends `last_bytes` of the chunked HTTP body, and then closes the connection."""
 
     def script(peer: Peer) -> None:
         peer.subscribed()
@@ -384,7 +398,7 @@ def test_a_connection_reset_by_the_master_is_reported_as_a_disconnect(
         peer.subscribed()
         while not posted.all:
             time.sleep(0.01)
-        linger_zero = b"\x01\x00\x00\x00\x00\x00\x00\x00"
+        linger_zero = b"\x01\x00\x00\x00\x00\x00\x00\x00"  # closing then sends a TCP reset
         peer._connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_zero)
 
     master.on_subscribe = script

@@ -49,7 +49,7 @@ def test_an_incomplete_event_does_not_count_as_a_heartbeat(
 
     def script(peer: Peer) -> None:
         peer.subscribed(heartbeat_seconds=0.2)
-        peer.chunk(b"99999999\n")
+        peer.chunk(b"99999999\n")  # the length of a record that never ends
         for _ in range(100):
             if Disconnected in map(type, posted.all):
                 return
@@ -65,6 +65,10 @@ def test_an_incomplete_event_does_not_count_as_a_heartbeat(
 def test_heartbeats_keep_the_subscription(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
+    """Three intervals without an event, or 1.8 s, would end the subscription.
+
+    Only heartbeats come for 2.4 s, and the offer after them must still arrive.
+    """
 
     def script(peer: Peer) -> None:
         peer.subscribed(heartbeat_seconds=0.6)

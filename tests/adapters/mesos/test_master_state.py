@@ -70,6 +70,7 @@ def test_the_reader_falls_back_to_older_state_paths_on_404(
 def test_a_state_captured_from_a_real_master_is_parsed(
     master: ScriptedMaster, posted: Posted, new_reader: ReaderFactory
 ) -> None:
+    """The capture is the response of a master with five agents and the active framework "life"."""
     raw = (CAPTURES / "get_state_running.txt").read_bytes().split(b"<<< RESPONSE\n", 1)[1]
     head, _, body = raw.replace(b"\r\n", b"\n").partition(b"\n\n")
     master.on_get = lambda peer: peer.send(head.replace(b"\n", b"\r\n") + b"\r\n\r\n" + body)
@@ -185,7 +186,11 @@ def test_closing_fails_running_queued_and_later_reads(
 def test_a_recovered_agent_is_expected_only_until_the_masters_timeout(
     master, posted, new_reader, flags, minute, outstanding
 ):
-    """Mesos never drops an agent from `recovered_slaves` once the agent is marked gone."""
+    """The master was elected at the Unix time 0.5, and responds `minute` minutes later.
+
+    Its timeout is 10 minutes unless `flags` set one.  `recovered_slaves` alone is not enough,
+    because Mesos never drops an agent from it once the agent is marked gone.
+    """
     state = json.loads(EMPTY) | {"elected_time": 0.5, "flags": flags, "recovered_slaves": [{}]}
     date = f"Date: Thu, 01 Jan 1970 00:{minute:02}:00 GMT"
     master.on_get = lambda peer: peer.answer("200 OK", json.dumps(state).encode(), date)
@@ -204,6 +209,10 @@ def test_the_agents_are_read_without_the_tasks_if_the_master_has_a_path_for_that
     path: str,
     requests: list[str],
 ) -> None:
+    """The master serves only `path`, so the reader must fall back to /state if /slaves gives 404.
+
+    `withheld` has the agents that Mesos does not offer to this framework: here S0, for its GPU.
+    """
     agents = {"slaves": [{"id": "S0", "resources": {"gpus": 1}}]}
     body = agents if path == "/slaves" else {**agents, "frameworks": []}
     master.on_get = serve_only_at(path, json.dumps(body).encode())

@@ -35,7 +35,11 @@ def test_operations_get_ids_only_if_the_agent_supports_feedback(
     capability: str,
     ids: list[str | None],
 ) -> None:
-    """The master and its other agents have the capability in each case."""
+    """The master would drop an operation with an ID if the agent lacked the capability.
+
+    `ids` are those of RESERVE, CREATE and LAUNCH.  With 403, the agent's capabilities are unknown.
+    The master and its other agents have the capability in each case.
+    """
     captured = (CAPTURES / "get_slaves.txt").read_text(encoding="utf-8")
     listing, _ = json.JSONDecoder().raw_decode(captured, captured.index('{"slaves"'))
     agent = listing["slaves"][1]

@@ -29,6 +29,10 @@ NOTE = "at=2026-12-22T03:15:19.748Z level=INFO where=etcdmesos.executor msg=note
     ],
 )
 def test_the_stderr_summary_drops_mesos_noise_and_repeats_and_is_escaped(stderr, summary):
+    """`FETCHED` is an INFO line of Mesos' fetcher.
+
+    `NOTE` is the start of an executor's log line.
+    """
     assert summarize_stderr(stderr) == summary
 
 
@@ -37,6 +41,10 @@ def test_a_long_stderr_summary_keeps_its_end():
 
 
 def test_reading_a_sandbox_file_without_an_offset_returns_its_last_lines():
+    """The file is longer than one read (`CHUNK_BYTES`), and ends in invalid UTF-8.
+
+    The result must begin at the start of a line.
+    """
     content = b"a line\n" * CHUNK_BYTES + b"caf\xe9\n"
     with stub_sandboxes(content) as sandboxes:
         piece = sandboxes.read("agent-1", "/x/stderr")
@@ -46,12 +54,14 @@ def test_reading_a_sandbox_file_without_an_offset_returns_its_last_lines():
 
 
 def test_a_file_is_read_from_a_given_byte_offset():
+    """ "é" takes two bytes, so the file has 11."""
     with stub_sandboxes("é and more".encode()) as sandboxes:
         assert sandboxes.read("agent-1", "/x", 2) == FileChunk(text=" and more", end=11)
         assert sandboxes.read("agent-1", "/x", 11) == FileChunk(text="", end=11)
 
 
 def test_an_agent_with_tls_is_contacted_by_the_host_name_in_its_certificate(tmp_path):
+    """The master lists the agent as 127.0.0.1 and localhost.  Its certificate has only the name."""
     with stub_sandboxes(b"a line", tls=tmp_path) as sandboxes:
         assert sandboxes.read("agent-1", "/x", 0).text == "a line"
 
@@ -66,6 +76,7 @@ def test_an_agent_with_tls_is_contacted_by_the_host_name_in_its_certificate(tmp_
     ],
 )
 def test_a_failed_read_gives_its_reason_in_one_line(agent, status, message):
+    """The stub master knows only agent-1, which responds with `status`."""
     with (
         stub_sandboxes(b"", status) as sandboxes,
         pytest.raises(Unreadable, match=message) as caught,

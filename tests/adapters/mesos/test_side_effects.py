@@ -85,7 +85,11 @@ def test_the_adapters_threads_are_named_daemon_threads_that_exit_when_it_is_clos
 def test_closing_the_adapter_reports_an_outcome_for_every_pending_command(
     subscribed: MesosScheduler, master: ScriptedMaster, posted: Posted
 ) -> None:
-    """The call in progress has an unknown outcome.  Queued and later calls fail."""
+    """The master never answers, so the first REVIVE is in progress, and its outcome is unknown.
+
+    The two queued calls and the later one fail.  One Disconnected is for the subscription, and one
+    for the later Subscribe.
+    """
     master.on_call = Peer.hold
     for _ in range(3):
         subscribed.submit(Revive())
@@ -127,6 +131,10 @@ def test_closing_the_adapter_reports_a_queued_subscribe_as_disconnected(
 def test_stopping_a_subscription_never_tears_down_the_framework(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
+    """pymesos sends TEARDOWN on `stop(failover=False)`, which would kill all members.
+
+    The master must receive only the SUBSCRIBE, even with an event handler that raises.
+    """
 
     class FailingEvents(SubscriptionEvents):
         def processHeartBeat(self, driver: object) -> None:  # noqa: N802
@@ -200,9 +208,10 @@ def test_principal_and_secret_go_as_basic_authorization(
         credentials=credentials,
     )
     reader.submit(ReadMasterState(subscription=1))
-    posted.next(CommandFailed)
+    posted.next(CommandFailed)  # the scripted master serves no state
     reader.close()
     sent = [request.headers["authorization"] for request in master.requests]
+    # This is the base64 of "etcd:" and `SECRET`, which has non-ASCII letters.
     assert sent == ["Basic ZXRjZDpww6Rzc3fDtnJ0LTV1cDNy"] * len(master.requests)
     assert len(sent) == 3
 
@@ -213,6 +222,10 @@ def test_the_secret_appears_in_no_log_event_or_repr(
     posted: Posted,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
+    """Subscriptions and calls fail in several ways, and a principal with a colon is rejected.
+
+    None of the resulting texts may have the secret, either plain or in base64.
+    """
     caplog.set_level(logging.DEBUG)
     credentials = Credentials(principal="etcd", secret=SECRET)
     scheduler = new_scheduler(

@@ -44,7 +44,10 @@ SHORT_SUBSCRIBE_TIMEOUT = Limits(subscribe_seconds=0.4)
 def test_a_new_framework_subscribes(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """The FrameworkInfo is checkpointed, without pymesos' GPU_RESOURCES or its 100 s timeout."""
+    """The FrameworkInfo is checkpointed, without pymesos' GPU_RESOURCES or its 100 s timeout.
+
+    The user, name, failover timeout and web UI URL are those that `new_scheduler` configures.
+    """
     new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     assert posted.next(Subscribed) == Subscribed(framework_id=FRAMEWORK_ID, master=master.address)
     request = master.wait_for("SUBSCRIBE")
@@ -111,7 +114,7 @@ def test_the_next_address_of_a_host_name_is_tried_if_the_first_is_down(
     posted: Posted,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """One name may resolve to all masters."""
+    """One name may resolve to all masters.  Only the second address, 127.0.0.1, has one here."""
     port = master.address.partition(":")[2]
     with name_servers(monkeypatch, masters=["127.0.0.9", "127.0.0.1"]):
         new_scheduler(f"masters:{port}").submit(SUBSCRIBE_NEW)
@@ -158,7 +161,7 @@ def test_an_error_response_is_reported_in_one_line_and_not_retried(
     new_scheduler(master.address).submit(SUBSCRIBE_NEW)
     disconnected = posted.next(Disconnected)
     reason = disconnected.reason
-    assert disconnected.not_ready == status.startswith("503")
+    assert disconnected.not_ready == status.startswith("503")  # the master is still starting
     assert status[:3] in reason
     assert message in reason
     assert "\n" not in reason
@@ -331,7 +334,10 @@ CREDENTIALS = Credentials(principal="etcd", secret="hush")
 def test_a_changed_secret_file_is_used_for_the_next_subscription(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted, tmp_path: Path
 ) -> None:
-    """While the file is unusable, the last valid secret is sent."""
+    """Each round writes `content` to the file, subscribes again, and expects `secret` to be sent.
+
+    An empty file is unusable, so the last valid secret is sent.
+    """
     file = tmp_path / "secret"
     file.write_text("old")
     flags = ["-mesos-authentication-principal=etcd", f"-mesos-authentication-secret-file={file}"]
@@ -343,7 +349,7 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
         file.write_text(content)
         scheduler.submit(SUBSCRIBE_NEW)
         if content != "old":
-            posted.next(Disconnected)
+            posted.next(Disconnected)  # the previous round's subscription ends
         posted.next(Subscribed)
         expected = Credentials(principal="etcd", secret=secret).authorization()
         assert master.requests[-1].headers["authorization"] == expected
@@ -352,7 +358,10 @@ def test_a_changed_secret_file_is_used_for_the_next_subscription(
 def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Later calls omit the credentials too.  Otherwise the cluster would have no scheduler."""
+    """The master knows the framework without a principal, and refuses to change that.
+
+    Without the fallback, the cluster would have no scheduler.
+    """
     master.on_subscribe = accept_only_principal("")
     scheduler = new_scheduler(
         master.address, framework=FRAMEWORK_WITH_PRINCIPAL, credentials=CREDENTIALS
@@ -361,6 +370,7 @@ def test_the_scheduler_subscribes_anonymously_if_its_principal_is_refused(
     assert posted.next(Subscribed).principal_refused
     scheduler.submit(Revive())
     posted.next(CommandDone)
+    # The requests are the refused SUBSCRIBE, the anonymous SUBSCRIBE, and the REVIVE.
     assert ["authorization" in request.headers for request in master.requests] == [
         True,
         False,
@@ -383,7 +393,11 @@ def test_a_refused_principal_change_disconnects_with_an_explanation(
     requires_credentials: bool,
     message: str,
 ) -> None:
-    """FrameworkRefused would make the scheduler exit."""
+    """The scheduler's principal is "etcd", but the master knows the framework by `principal`.
+
+    The anonymous retry fails too.  The event must not be FrameworkRefused, which would make the
+    scheduler exit.
+    """
     master.on_subscribe = accept_only_principal(
         principal, requires_credentials=requires_credentials
     )
@@ -509,6 +523,10 @@ def test_subscribing_again_closes_the_old_subscription_first(
 def test_a_queued_call_fails_if_its_subscription_is_replaced(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
+    """The master never answers, so the first call has an unknown outcome.
+
+    The second is not sent.
+    """
 
     def slow(peer: Peer) -> None:
         peer.hold()
@@ -559,10 +577,10 @@ def test_the_subscription_ends_when_another_master_becomes_the_leader(
     """The old master may still run, cut off from the others."""
     master.on_subscribe = subscribe_and_hold
     scheduler = new_scheduler(master.address)
-    scheduler.master_changed("127.0.0.1:1")
+    scheduler.master_changed("127.0.0.1:1")  # without a subscription, this has no effect
     scheduler.submit(SUBSCRIBE_NEW)
     posted.next(Subscribed)
-    scheduler.master_changed(master.address)
+    scheduler.master_changed(master.address)  # the same master still leads
     posted.assert_no_more_events()
     scheduler.master_changed("127.0.0.1:1")
     reason = posted.next(Disconnected).reason

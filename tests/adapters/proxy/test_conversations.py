@@ -101,6 +101,11 @@ def draw_request_frames(data, encoder, stream_id, path, body):
 
 @given(st.lists(st.sampled_from(WRITES + NON_WRITES), max_size=8), st.data())
 def test_grpc_writes_are_distinguished_from_other_requests(requests, data):
+    """Each request is a method and a body, which is framed and split at random.
+
+    `fail_writes` returns the bytes for the client and for the member: etcd's timeout error and a
+    CANCEL for each write, and nothing for reads, watches, locks and the like.
+    """
     encoder, conversation = hpack.Encoder(), Http2Conversation()
     streams = {2 * number + 1: request for number, request in enumerate(requests)}
     sent = b"".join(
@@ -115,11 +120,15 @@ def test_grpc_writes_are_distinguished_from_other_requests(requests, data):
         timeout_responses(*writes),
         reset_frames("CANCEL", *writes),
     )
-    assert fail_writes(conversation) == (b"", b"")
+    assert fail_writes(conversation) == (b"", b"")  # each write is failed only once
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_methods_are_recognized_by_their_index_while_other_headers_come_and_go(seed):
+    """HPACK sends a repeated path as an index into a table, which the other headers shift.
+
+    After each request, the client must get etcd's timeout error only if the request was a put.
+    """
     rng, encoder, conversation = random.Random(seed), hpack.Encoder(), open_conversation()
     for stream_id in range(1, 600, 2):
         path = rng.choice([PUT_METHOD, "/v3lockpb.Lock/Lock", "/etcdserverpb.KV/Range"])
@@ -131,6 +140,11 @@ def test_methods_are_recognized_by_their_index_while_other_headers_come_and_go(s
 
 
 def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_older_or_newer():
+    """`grpc_request(n)` is a put on stream n, and `from_client` takes the time as well.
+
+    Stream 1 is answered, 3 is cancelled, 5 is incomplete, 9 is too new and 11 too old.  Only 7 is
+    failed, because a window update is no answer.
+    """
     conversation = open_conversation()
     conversation.from_client(
         grpc_request(1) + grpc_request(3) + reset_frames("CANCEL", 3) + grpc_request(5, ends=False),
@@ -145,6 +159,10 @@ def test_a_grpc_write_is_spared_if_it_is_answered_cancelled_incomplete_older_or_
 
 
 def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write():
+    """The proxy skips the headers of stream 3, which add the lock's path to the HPACK table.
+
+    Stream 5 names that path by the index that the put had before.  Only the put may be failed.
+    """
     encoder, conversation = hpack.Encoder(), open_conversation()
     lock = (":path", "/v3lockpb.Lock/Lock")
     requests = {
@@ -161,6 +179,10 @@ def test_headers_that_are_too_long_to_read_do_not_turn_a_later_lock_into_a_write
 
 @pytest.mark.parametrize("received_bytes", [4, 12, 17])
 def test_no_goaway_follows_the_members_own(received_bytes):
+    """`drain` would add the proxy's GOAWAY, whose higher stream ID is illegal after the member's.
+
+    Before the drain, 4, 12 or all 17 bytes of the member's GOAWAY have arrived.
+    """
     conversation, member_goaway = (
         open_conversation(),
         frame.GoAwayFrame(last_stream_id=3).serialize(),
@@ -186,6 +208,11 @@ JSON_NON_WRITES = [
 
 @given(st.sampled_from(JSON_WRITES + JSON_NON_WRITES), st.data())
 def test_json_writes_are_distinguished_from_other_requests(message, data):
+    """After one answered put, `message` is sent at the time 2, in random pieces.
+
+    `fail_writes` returns the bytes for the client and for the member.  Only a write in the given
+    period gets etcd's timeout error.
+    """
     conversation = Http1Conversation()
     conversation.from_client(json_request("kv/put"), 0)
     conversation.from_member(HTTP_OK)
@@ -207,6 +234,11 @@ def test_json_writes_are_distinguished_from_other_requests(message, data):
     ],
 )
 def test_a_json_connection_may_be_writing_unless_it_is_known_to_read(paths, may_be_writing):
+    """The client has sent a request for each of `paths`, and none is answered yet.
+
+    Only a single range or watch is known to read.  A transaction, a lock or a pipelined request may
+    write.
+    """
     conversation = Http1Conversation()
     conversation.from_client(b"".join(map(json_request, paths)), 0)
     assert conversation.may_be_writing is may_be_writing
@@ -228,6 +260,10 @@ FRAMED_GARBAGE = st.builds(
     st.lists(FRAMED_GARBAGE), st.lists(st.binary() | st.sampled_from([HTTP_OK, b"\r\n"])), st.data()
 )
 def test_garbage_passes_unchanged(create, frames, rest, data):
+    """`frames` are HTTP/2 frames with random contents, and `rest` is mostly random bytes.
+
+    Both directions must forward them as they are, and find no write to fail.
+    """
     conversation = create()
     for part in draw_split(data, b"".join(frames + rest)):
         assert conversation.from_client(part, 0) == conversation.from_member(part) == part

@@ -31,6 +31,7 @@ INDIVISIBLE = [
 
 @given(st.lists(st.sampled_from(MESSAGES)), st.data())
 def test_http1_messages_are_counted(messages, data):
+    """The messages are fed in random pieces.  `ends` has the offset at which each message ends."""
     stream, ends = b"".join(messages), [0, *accumulate(map(len, messages))]
     counter = Http1Messages()
     pieces = draw_split(data, stream)
@@ -41,6 +42,7 @@ def test_http1_messages_are_counted(messages, data):
 
 
 def test_a_100_continue_is_not_counted_as_a_completed_response():
+    """`MESSAGES[-1]` is a complete chunked response, and the only one that counts."""
     counter = Http1Messages()
     counter.feed(b"HTTP/1.1 100 Continue\r\n\r\n" + MESSAGES[-1])
     assert (counter.completed, counter.between_messages) == (1, True)
@@ -62,6 +64,10 @@ def test_a_100_continue_is_not_counted_as_a_completed_response():
     ],
 )
 def test_a_connection_with_unparsable_http_is_never_moved_to_another_member(head):
+    """After each `head`, the proxy cannot tell where a message ends or whether another may follow.
+
+    A connection is moved only while `between_messages` is true, which a valid GET must not restore.
+    """
     counter = Http1Messages()
     counter.feed(head + b"\r\n\r\n" + GET)
     assert not counter.between_messages
@@ -69,6 +75,10 @@ def test_a_connection_with_unparsable_http_is_never_moved_to_another_member(head
 
 @given(st.lists(st.sampled_from(INDIVISIBLE)), st.data())
 def test_one_goaway_is_inserted_at_the_first_legal_position(units, data):
+    """Each unit is a frame, or a HEADERS frame with its CONTINUATION, which nothing may split.
+
+    The GOAWAY is requested at a random offset, and must appear at the next end of a unit.
+    """
     stream = SETTINGS + b"".join(units)
     requested_offset = data.draw(st.integers(0, len(stream)))
     frames = Http2Frames(lambda *_: None)

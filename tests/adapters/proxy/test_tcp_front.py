@@ -178,6 +178,10 @@ def client_certificate_name(server):
 @pytest.mark.parametrize("tls", [False, True])
 @pytest.mark.parametrize("slow", ["client", "member"])
 def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(network, tls, slow):
+    """`reader` reads nothing at first, so `sender` must block long before it has sent 200 MiB.
+
+    `network.connect()` returns the client's and the member's socket of a new proxied connection.
+    """
     network.start(tls=tls)
     network.set_routes(network.start_member(tls=tls))
     reader, sender = network.connect()[:: 1 if slow == "client" else -1]
@@ -188,13 +192,14 @@ def test_the_proxy_applies_backpressure_for_a_slow_reader_without_losing_data(ne
             sender.sendall(MEBIBYTE)
             sent += 1
     assert sent < 100, "the front buffers far more than the kernel does"
-    assert is_delivered(*network.connect())
+    assert is_delivered(*network.connect())  # other connections still work
     sender.close()
     assert receive(reader, -1).startswith(MEBIBYTE * sent)
 
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, tls):
+    """The member closes right after a response of 3 to 9 MB, while the client is still reading."""
     network.start(tls=tls)
     network.set_routes(network.start_member(tls=tls))
 
@@ -216,11 +221,13 @@ def test_the_end_of_a_response_arrives_although_the_member_has_closed(network, t
 
 
 def test_dropping_a_member_from_the_proxy_disconnects_only_that_members_clients(network):
+    """Each member gets one connection, and each pair has the client's and the member's socket."""
     network.start()
     members = [network.start_member() for _ in range(3)]
     network.set_routes(*members)
     pairs = [network.connect() for _ in members]
     by_url = {f"http://127.0.0.1:{pair[1].getsockname()[1]}": pair for pair in pairs}
+    # Member 0 gets new clients, member 1 only keeps its own, and member 2 is dropped.
     network.set_routes(members[0], keep=[members[1]])
     assert all(map(is_closed, by_url[members[2].url]))
     assert is_delivered(*by_url[members[0].url])
@@ -228,23 +235,26 @@ def test_dropping_a_member_from_the_proxy_disconnects_only_that_members_clients(
 
 
 def test_a_member_that_refuses_or_has_the_wrong_certificate_is_skipped(network):
+    """The proxy expects the name "member" in a certificate, so only `good` can get a connection."""
     network.start(tls=True)
     good = network.start_member(tls=True)
     down = Endpoint(member_id="1", url=f"https://127.0.0.1:{free_port()}")
     network.set_routes(down, network.start_member(tls=True, name="other"), good)
     for _ in range(3):
+        # `connect()[1]` is the member's socket, whose port shows which member it is.
         assert good.url.endswith(f":{network.connect()[1].getsockname()[1]}")
 
 
 def test_a_request_waiting_for_a_member_is_forwarded_only_if_its_client_is_still_there(network):
+    """The first 20 clients send a request and disconnect before the proxy has started."""
     member = network.start_member()
     for _ in range(20):
         network.open_client().close()  # as on systemd's socket, while the proxy restarts
     network.start()
     network.set_routes(member)
     for _ in range(20):
-        assert is_closed(network.accept_at_member(b""))
-    network.set_routes()
+        assert is_closed(network.accept_at_member(b""))  # the member gets no byte of the request
+    network.set_routes()  # no member is available
     waiting_client = network.open_client()
     network.set_routes(member)
     assert is_delivered(waiting_client, network.accept_at_member())
@@ -257,6 +267,7 @@ def test_a_client_that_waits_too_long_for_a_member_is_disconnected(network, capl
 
 
 def test_connections_beyond_the_limit_are_refused_until_one_closes(network, caplog):
+    """`first` and `second` each have the client's and the member's socket of one connection."""
     network.start(max_connections=2)
     network.set_routes(network.start_member())
     first, second = network.connect(), network.connect()
@@ -267,6 +278,7 @@ def test_connections_beyond_the_limit_are_refused_until_one_closes(network, capl
     second[0].close()
     assert is_closed(second[1])
     second[1].close()
+    # This member sends a byte at once, so that `is_closed` does not block.
     network.set_routes(
         Endpoint(member_id="1", url=network.enter_context(peer(lambda c: c.send(b"x"))))
     )
@@ -274,6 +286,10 @@ def test_connections_beyond_the_limit_are_refused_until_one_closes(network, capl
 
 
 def test_the_proxy_negotiates_http1_or_http2_with_the_member_to_match_each_client(network):
+    """`HTTP1` and `HTTP2` are a client's first bytes, which decide the ALPN protocol to the member.
+
+    Both begin with "P", so the proxy must wait for more from the slow client.
+    """
     network.start(tls=True)
     network.set_routes(network.start_member(tls=True))
     slow_client = network.open_client(HTTP2[:1])
@@ -283,6 +299,11 @@ def test_the_proxy_negotiates_http1_or_http2_with_the_member_to_match_each_clien
 
 
 def test_a_renewed_certificate_is_used_once_both_files_are_replaced(network):
+    """own.crt and own.key are the proxy's client certificate, at first with the name "proxy".
+
+    `connect()[1]` is the member's socket.  The connection from before the renewal must keep
+    working.
+    """
     network.start(tls=True)
     network.set_routes(network.start_member(tls=True))
     earlier, renewed = network.connect(), network.identity("renewed")
@@ -307,13 +328,18 @@ def test_the_proxy_passes_tls_through_so_that_the_member_sees_the_clients_certif
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_draining_a_member_moves_its_http1_clients_without_disconnecting_them(network, tls):
+    """Each connection is a pair of the client's and the member's socket.
+
+    The proxy closes the old member's side once all requests are answered, and sends the next
+    request to `new`.
+    """
     network.start(tls=tls)
     old, new = network.start_member(tls=tls), network.start_member(tls=tls)
     network.set_routes(old)
     idle, pipelining = network.connect(PUT), network.connect(PUT * 2)
     assert is_delivered(*idle, HTTP_OK)
     network.set_routes(new, keep=[old], drain=[old])
-    for part in (HTTP_OK, HTTP_OK[:-1], HTTP_OK[-1:]):
+    for part in (HTTP_OK, HTTP_OK[:-1], HTTP_OK[-1:]):  # two responses, the second in pieces
         assert is_delivered(*pipelining, part)
     assert is_closed(idle[1])
     assert is_closed(pipelining[1])
@@ -334,16 +360,20 @@ def test_draining_a_member_sends_http2_goaway_and_keeps_open_streams_working(net
     assert receive(client, len(GOAWAY)) == GOAWAY
     assert is_delivered(client, server)
     assert is_delivered(server, client)
-    network.set_routes(new, drain=[old])
+    network.set_routes(new, drain=[old])  # `old` no longer keeps its connections
     assert is_closed(client)
 
 
 def test_draining_a_member_loses_no_data_that_a_slow_client_has_yet_to_read(network):
+    """The member sends frames until all buffers are full, and closes during its drain.
+
+    The client must then get every frame, with the GOAWAY between two of them.
+    """
     network.start()
     old = network.start_member()
     network.set_routes(old)
     client, server = network.connect(PREFACE + grpc_request(3))
-    frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()
+    frame = DataFrame(1, MEBIBYTE[: 2**12 - 9]).serialize()  # 4 KiB with its header
     server.settimeout(0.5)
     sent = 0
     with suppress(TimeoutError):
@@ -372,6 +402,11 @@ def test_a_tls_passthrough_client_stays_connected_to_a_member_that_is_being_drai
 
 
 def test_a_drain_ends_only_the_streams_on_which_a_lease_renewal_is_not_answered(network):
+    """Stream 1 is a watch and 3 is a put.
+
+    Streams 5 and 7 renew leases, and only 5 is answered.  Refusing stream 7 lets the client renew
+    its lease at another member.
+    """
     network.start()
     network.set_routes(old := network.start_member())
     renewals = grpc_request(5, RENEW, ends=False) + grpc_request(7, RENEW, ends=False)
@@ -386,6 +421,11 @@ def test_a_drain_ends_only_the_streams_on_which_a_lease_renewal_is_not_answered(
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_a_lost_write_is_failed_and_cancelled_and_its_client_stays_connected(network, tls):
+    """A gRPC client (on stream 1) and a JSON client each wait for a put.
+
+    `lost` declares the writes so far as lost, as after a leader's exit.  Both clients get etcd's
+    timeout error.
+    """
     network.start(tls=tls)
     network.set_routes(member := network.start_member(tls=tls))
     client, server = network.connect(PREFACE + grpc_request(1))
@@ -396,12 +436,17 @@ def test_a_lost_write_is_failed_and_cancelled_and_its_client_stays_connected(net
     assert receives(server, reset_frames("CANCEL", 1))
     assert is_delivered(server, client, grpc_request(3))
     assert receives(json_client, TIMEOUT_RESPONSE)
-    assert is_closed(json_server)
+    assert is_closed(json_server)  # HTTP/1.1 has no other way to cancel a request
     json_client.sendall(read := json_request("kv/range"))
     assert is_delivered(json_client, network.accept_at_member(read), HTTP_OK)
 
 
 def test_a_failed_members_connections_close_only_after_their_writes_are_answered(network):
+    """Each gRPC connection has a watch on stream 1, and a read or a possible write on stream 3.
+
+    `closing` marks the member as failed.  The reader is disconnected at once.  A writer loses its
+    watch, but is disconnected only after its response.
+    """
     network.start()
     network.set_routes(failed := network.start_member())
     watch = PREFACE + grpc_request(1, WATCH, ends=False)
@@ -421,9 +466,10 @@ def test_a_failed_members_connections_close_only_after_their_writes_are_answered
 
 
 def test_a_client_with_its_own_tls_stays_on_a_failed_member_until_the_given_time(network):
+    """The proxy cannot see this client's writes, so `closing` gives the time to disconnect it."""
     network.start()
     network.set_routes(member := network.start_member())
-    client, server = network.connect(b"\x16\3\1\0")
+    client, server = network.connect(b"\x16\3\1\0")  # the start of a TLS handshake
     network.set_routes(closing={member: time.monotonic() + LIMIT})
     assert not select.select([client], [], [], 0.5)[0]
     assert is_delivered(client, server)
@@ -434,18 +480,24 @@ def test_a_client_with_its_own_tls_stays_on_a_failed_member_until_the_given_time
 
 
 def test_a_member_that_recovers_keeps_the_connections_that_were_waiting_to_close(network):
+    """`closing` marks the member as failed, but the put on stream 3 keeps the connection open."""
     network.start()
     network.set_routes(member := network.start_member())
     client, server = network.connect(PREFACE + grpc_request(3))
     assert is_delivered(client, server, SETTINGS)
     network.set_routes(closing={member: 0})
     assert receives(client, GOAWAY)
-    network.set_routes(member)
+    network.set_routes(member)  # the member has recovered
     assert is_delivered(client, server, grpc_response(3))
-    assert not select.select([client], [], [], 0.5)[0]
+    assert not select.select([client], [], [], 0.5)[0]  # the connection is still open
 
 
 def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_as_lost(network):
+    """`hold_until` holds new requests back, as during a leader transfer.
+
+    `writers` maps a request to its client's and member's socket: for gRPC, for TLS (0x16 and 0x17
+    begin its records) and for JSON.
+    """
     network.start()
     network.set_routes(member := network.start_member())
     renewing = network.connect(PREFACE + grpc_request(1, RENEW, ends=False))
@@ -458,6 +510,7 @@ def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_
     for _ in range(20):
         assert is_delivered(*reversed(renewing), DataFrame(1, b"renewal").serialize())
     assert not select.select([server for _, server in writers.values()], [], [], 0)[0]
+    # This ends the hold.  The held requests were not sent in the lost period.
     network.set_routes(member, lost={member: period_until_now()})
     for request, (client, server) in writers.items():
         assert receives(server, request)
@@ -465,6 +518,7 @@ def test_a_hold_delays_new_requests_but_no_renewal_and_does_not_make_them_count_
 
 
 def test_a_stop_lets_requests_finish_and_then_closes_the_watches(network):
+    """The gRPC client has a watch on stream 1 and a put on 3.  The JSON client has a put too."""
     network.start()
     network.set_routes(network.start_member())
     client, server = network.connect(PREFACE + grpc_request(1, WATCH, ends=False) + grpc_request(3))
@@ -508,8 +562,13 @@ def test_a_client_that_closes_its_sending_side_gets_even_a_late_response(network
     ids=["JSON", "gRPC with a watch"],
 )
 def test_the_front_reports_what_its_clients_use_and_wait_for(network, request_, response_):
+    """`wait_for_demand` waits until the front reports exactly the given demand.
+
+    Its positional arguments are the members that have clients, and `waiting` those with a late or
+    held request.  An open watch does not count as waiting.
+    """
     network.start()
-    network.wait_for_demand()
+    network.wait_for_demand()  # no clients
     client = network.open_client(request_)
     network.wait_for_demand(needs_member=True)
     network.set_routes(member := network.start_member())
@@ -525,6 +584,11 @@ def test_the_front_reports_what_its_clients_use_and_wait_for(network, request_, 
 
 
 def test_the_checks_notice_an_exit_without_sending_a_request(network):
+    """A fake member answers one check, and then closes its connection and its port.
+
+    The closed connection is reported without a new check.  The next check is refused, which proves
+    the exit.
+    """
     listener = network.enter_context(socket.create_server(("127.0.0.1", 0)))
     listener.settimeout(LIMIT)
     member = Endpoint(member_id="1", url=f"http://127.0.0.1:{listener.getsockname()[1]}")
@@ -546,6 +610,7 @@ def test_the_checks_notice_an_exit_without_sending_a_request(network):
 
 
 def test_a_member_that_answers_only_on_old_connections_is_busy(network):
+    """The fake member never answers a check, but can send data to its existing client."""
     network.start()
     network.set_routes(member := network.start_member())
     connection, results = network.connect(), queue.Queue()
@@ -561,6 +626,11 @@ def test_a_member_that_answers_only_on_old_connections_is_busy(network):
 
 @pytest.mark.parametrize("tls", [False, True])
 def test_closing_the_checks_ends_a_late_read_which_does_not_connect_again(network, tls):
+    """The fake member answers only the first read (POST).
+
+    The next read is late, so the check asks for the raft status (GET) on a second connection.  Both
+    are still open when the checks close.
+    """
     member = network.start_member(tls=tls, name="127.0.0.1")
     identity = network.identity("proxy")
     check = CheckMember(endpoint=Endpoint(member_id="1", url=member.url))

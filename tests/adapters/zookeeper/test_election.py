@@ -165,7 +165,10 @@ def test_a_leader_that_shuts_down_cleanly_is_replaced_at_once(group: ElectionGro
 def test_a_killed_or_paused_leader_is_replaced(
     group: ElectionGroup, signal_number: signal.Signals
 ) -> None:
-    """A paused leader learns as soon as it resumes that it may no longer act."""
+    """A paused leader learns as soon as it resumes that it may no longer act.
+
+    `LEADER_PROGRAM` contends as host "there", and prints the name of each event that it gets.
+    """
     command = [sys.executable, "-c", LEADER_PROGRAM, group.servers.url(group.path), str(TIMEOUT)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as leader:
         try:
@@ -188,16 +191,17 @@ def test_a_killed_or_paused_leader_is_replaced(
 def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(
     group: ElectionGroup,
 ) -> None:
+    """`line` is a contender's relay to ZooKeeper.  `freeze` stops its data, but closes nothing."""
     first = group.add_candidate("one")
-    first.next_event()
+    first.next_event()  # "one" leads
     second = group.add_candidate("two")
-    second.next_event()
+    second.next_event()  # "two" is a standby
     first.line.freeze()
     assert isinstance(first.next_event(), LeadershipSuspended)
     assert isinstance(first.next_event(), LeadershipLost)
     assert second.next_event() == LeadershipGained()
     assert group.last_two_events() == [("one", LeadershipLost), ("two", LeadershipGained)]
-    first.line.cut()
+    first.line.cut()  # drops the frozen connection, so that "one" can reconnect
     first.line.thaw()
     first.line.mend()
     assert first.next_event() == leader_seen("two")
@@ -206,7 +210,11 @@ def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(
 def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeout(
     tmp_path: Path,
 ) -> None:
-    """The leader must step down before its successor is elected."""
+    """ZooKeeper grants at most 20 ticks, so the requested 30 s become 3 s.
+
+    When its connection freezes, the leader must step down by that timeout, before its successor is
+    elected.
+    """
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=150) as servers:
         group = ElectionGroup(servers)
         try:
@@ -227,7 +235,10 @@ def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeou
 def test_a_scheduler_keeps_its_own_session_timeout_if_zookeeper_grants_a_longer_one(
     tmp_path: Path,
 ) -> None:
-    """The shorter timeout is safe, because the standbys only wait a little longer."""
+    """ZooKeeper grants at least 2 ticks, or 3 s, but the scheduler has asked for 1 s.
+
+    The shorter timeout is safe, because the standbys only wait a little longer.
+    """
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=1500) as servers:
         group = ElectionGroup(servers)
         try:
@@ -246,10 +257,11 @@ def test_a_scheduler_keeps_its_own_session_timeout_if_zookeeper_grants_a_longer_
 def test_the_leading_scheduler_resumes_after_a_brief_disconnect_from_zookeeper(
     group: ElectionGroup,
 ) -> None:
+    """`cut` and `mend` break and restore the connection, well within the session's 10 s."""
     first = group.add_candidate("one", LONG_TIMEOUT)
-    first.next_event()
+    first.next_event()  # "one" leads
     second = group.add_candidate("two", LONG_TIMEOUT)
-    second.next_event()
+    second.next_event()  # "two" is a standby
     session = first.session.session_id
     first.line.cut()
     assert isinstance(first.next_event(), LeadershipSuspended)
@@ -260,7 +272,10 @@ def test_the_leading_scheduler_resumes_after_a_brief_disconnect_from_zookeeper(
 
 
 def test_a_leader_whose_session_expired_returns_as_a_standby(group: ElectionGroup) -> None:
-    """The leader steps down by its own clock, and rejoins at the end of the queue."""
+    """The leader steps down by its own clock, and rejoins at the end of the queue.
+
+    Its session timeout is 3 s.  `cut` and `mend` break and restore its connection.
+    """
     first = group.add_candidate("one")
     first.next_event()
     first.line.cut()
@@ -269,6 +284,7 @@ def test_a_leader_whose_session_expired_returns_as_a_standby(group: ElectionGrou
     assert isinstance(lost, LeadershipLost)
     assert "no answer from ZooKeeper for 3 s" in lost.reason
     second = group.add_candidate("two")
+    # "two" first sees the old leader if ZooKeeper has not expired that session yet.
     event = second.next_event()
     assert (second.next_event() if event == leader_seen("one") else event) == LeadershipGained()
     first.line.mend()

@@ -69,11 +69,12 @@ def test_a_framework_follows_the_leading_master(tmp_path: Path) -> None:
                     {"recovery": 0},
                 )
                 wait_for_event(events, Disconnected)
+                # The former leader now redirects to its successor.
                 response = post(leader, "/api/v1/scheduler", {})
                 assert response.status == 307
                 assert response.headers["location"] == f"//{mesos.master}/api/v1/scheduler"
             assert len(set(addresses)) == 2
-            assert addresses[0] == addresses[2]
+            assert addresses[0] == addresses[2]  # the two masters take turns
     finally:
         scheduler.close()
         detector.close()
@@ -134,7 +135,7 @@ def wait_for_event(events: queue.SimpleQueue[Event], kind: type[Event]) -> None:
 
 
 def test_a_killed_master_stays_in_zookeeper_until_its_session_expires(tmp_path: Path) -> None:
-    """Until then it counts as the leader, as in Mesos.
+    """A killed master counts as the leader until its session expires after 2 s, as in Mesos.
 
     An agent that is still trying to register with it must move on to its successor.
     """
@@ -172,7 +173,11 @@ def refuses_connections(address: str) -> bool:
 
 
 def test_embedded_masters_refuse_a_zookeeper_path_that_other_masters_use(tmp_path: Path) -> None:
-    """The two groups could not share a leader.  A killed process's znodes are waited out."""
+    """Two groups of masters could not share a leader, so the second group fails to start.
+
+    `stale_client` leaves the znode of a dead master for 1 s.  The third group waits for it to
+    vanish.
+    """
     servers = real_zookeeper.shared_servers(1)
     url = servers.url(f"/mesos-{uuid.uuid4().hex}")
     options = {"agents": 1, "master_port": 0, "agent_port": 0, "zk": url}

@@ -51,6 +51,11 @@ def user_session(saved_record):
 def test_an_elected_scheduler_with_credentials_makes_its_znodes_read_only_for_others(
     saved_record, user_session
 ) -> None:
+    """`saved_record` was written without a user, so its znodes are world-writable.
+
+    `store` uses that anonymous session, and `guard` restricts the ACLs once the scheduler is
+    elected.
+    """
     url, folder, anonymous, store = saved_record
     events: queue.Queue = queue.Queue()
     guard = RecordGuard(user_session, folder, events.put)
@@ -61,7 +66,7 @@ def test_an_elected_scheduler_with_credentials_makes_its_znodes_read_only_for_ot
     user_store = ZooKeeperStore(user_session, url.path, "etcd-test")
     acls = partial(KazooClient.get_acls_async, path=f"{folder}/record")  # restricted last
     until(lambda: len(anonymous.send_request(acls)[0]) > 1, "the record's ACL is restricted")
-    for name in ("record", "framework_id", "history/1", "new"):
+    for name in ("record", "framework_id", "history/1", "new"):  # "new" tests creating a znode
         assert is_write_denied(anonymous, f"{folder}/{name}")
     assert user_store.load() == store.load() == RECORD
     user_store.save(RECORD)
@@ -85,6 +90,7 @@ def is_write_denied(session, znode) -> bool:
 def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_deleted(
     saved_record, user_session
 ) -> None:
+    """The record's ACL lets everyone write, but lacks ADMIN, which is needed to change the ACL."""
     _, folder, anonymous, _ = saved_record
     without_admin = [ACL(Permissions.ALL & ~Permissions.ADMIN, ANYONE_ID_UNSAFE)]
     record = f"{folder}/record"
@@ -92,12 +98,12 @@ def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_de
     events: queue.Queue = queue.Queue()
     guard = RecordGuard(user_session, folder, events.put)
     guard.forward_election_event(LeadershipGained())
-    events.get(timeout=TIMEOUT)
+    events.get(timeout=TIMEOUT)  # the forwarded LeadershipGained
     exposed = events.get(timeout=TIMEOUT)
     assert isinstance(exposed, RecordExposed)
     assert exposed.reason == f"{record} is world-writable, and this user cannot change its ACL"
     user_session.send_request(partial(KazooClient.delete_async, path=record))
     guard.forward_election_event(LeadershipGained())
     events.get(timeout=TIMEOUT)
-    assert events.get(timeout=TIMEOUT) == RecordExposed(reason="")
+    assert events.get(timeout=TIMEOUT) == RecordExposed(reason="")  # the warning is cleared
     guard.close()

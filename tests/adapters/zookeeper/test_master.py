@@ -44,6 +44,7 @@ def test_the_master_whose_znode_has_the_lowest_sequence_number_is_the_leader(
 
 
 def test_the_detector_says_why_it_knows_no_leader(masters: DetectedMasters) -> None:
+    """The path is missing at first, then has a znode without an address, and then is empty."""
     until(lambda: "there is nothing at" in masters.detector.no_leader_reason())
     assert masters.detector.leader_address() is None
     znode = masters.add_candidate(b"{}")

@@ -24,6 +24,7 @@ def logger() -> Iterator[logging.Logger]:
 def test_a_repeated_message_is_logged_once_per_outage(
     logger: logging.Logger, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """The filter of `logger` drops repeats, and forgets all messages when it sees "established"."""
     with caplog.at_level(logging.INFO):
         for _ in range(1000):
             logger.info("Connecting")
@@ -45,6 +46,7 @@ def test_a_repeated_message_is_logged_once_per_outage(
 def test_the_number_of_remembered_messages_is_bounded(
     logger: logging.Logger, caplog: pytest.LogCaptureFixture
 ) -> None:
+    """The filter has forgotten "session 0" by the end, so that repeat is logged again."""
     with caplog.at_level(logging.INFO):
         for number in range(3 * MAX_TRACKED_MESSAGES):
             logger.info("session %d", number)

@@ -180,7 +180,10 @@ def test_a_tls_session_connects_only_with_a_client_certificate(tmp_path) -> None
 
 
 def test_select_sees_data_that_the_tls_layer_has_buffered(tmp_path) -> None:
-    """The socket itself has nothing more to read."""
+    """After `recv(1)`, the other two bytes are in the TLS layer and no longer in the socket.
+
+    The handler that kazoo is given must still report the connection as readable.
+    """
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         with tls_front(address, tmp_path) as front:
