@@ -325,7 +325,7 @@ reconcile:
       - plan_drills
       - plan_backup_retention
       - plan_endings
-      # Optional work comes last, because it gives way to whatever began above.
+      # Optional work comes last, because it gives way to whatever began above.  Its marks take effect in the next step.
       - plan_defrag
       - plan_slow_members
       - plan_comparison

@@ -8,6 +8,7 @@ prefix `_<port name>.`.  Labels and visibility are ignored.
 
 from __future__ import annotations
 
+import random
 import socket
 import struct
 import threading
@@ -66,8 +67,9 @@ class DnsServer:
             question[12:end] + struct.pack("!HHIH", query_type, 1, 60, len(data)) + data
             for data in self._record_data(name.lower(), query_type)
         ]
-        # An authoritative answer, which is NXDOMAIN if there are no records.
-        flags = 0x8580 if answers else 0x8583
+        random.shuffle(answers)
+        # An authoritative answer.  Only a missing A record (type 1) gives NXDOMAIN.
+        flags = 0x8583 if not answers and query_type == 1 else 0x8580
         head = question[:2] + struct.pack("!HHHHH", flags, 1, len(answers), 0, 0)
         return head + question[12 : end + 4] + b"".join(answers)
 

@@ -21,8 +21,8 @@ def test_listing_reads_only_the_index_file_and_the_metadata_of_the_newest_two_ba
     """
     catalogue = folder.catalogue()
     assert (len(catalogue.backups), len(catalogue.drills), len(folder.reads)) == (40, 40, 5)
-    assert catalogue == folder.catalogue_without_index()
-    assert INDEX not in folder.files()
+    assert catalogue == folder.catalogue_without_index()  # this deletes the index
+    assert INDEX not in folder.files()  # a listing does not write it again
 
 
 def test_the_list_of_backups_is_correct_even_if_the_index_file_is_stale(folder):
