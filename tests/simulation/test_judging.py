@@ -112,7 +112,7 @@ async def async_generator(*_: Any) -> AsyncIterator[str]:
         (
             (Invariant.STRAYS, World),
             generator_returning,
-            "oracle returning: .*World.* is not a kind of fact",
+            "oracle generator_returning: .*World.* is not a kind of fact",
         ),
         ((Invariant.STRAYS, Erased(process=1)), generator_returning, "is not a kind of fact"),
         ((Invariant.STRAYS,), coroutine, "oracle coroutine is async"),
