@@ -316,10 +316,25 @@ class Observer:
         self.damage.update(process)
         is_leader = process.raft.leadership is not None
         generation = self._generations.get(token, self._newest_generation)
-        if is_leader and generation < self._newest_generation:
+        if (
+            is_leader
+            and generation < self._newest_generation
+            and not self._is_last_cluster(process)
+        ):
             # Any manual change to a member list voids a reseed's proof that the old quorum is gone.
             by_hand = bool(self._world.operator.manual_changes)
             self._world.see(f.Committed(token=token, by_hand=by_hand))
+
+    def _is_last_cluster(self, process: EtcdProcess) -> bool:
+        """Return whether faults have destroyed the record, and the data of every other cluster.
+
+        A rebuild then rightly starts this cluster again, even if a reseed had replaced it.
+        """
+        return self._world.ledger.record_replaced and not any(
+            isinstance(data, DataDirectory) and data.cluster_id not in (0, process.cluster_id)
+            for host in self._world.hosts.all()
+            for data in host.disk.all_contents().values()
+        )
 
     def _is_external(self, process: EtcdProcess) -> bool:
         """Return whether this etcd runs on a machine outside Mesos."""

@@ -426,7 +426,8 @@ def orders_are_on_record(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
     stops_or_inspects = isinstance(command, orders.Hold | orders.MeasureCopy)
     if record.leftover_of_task(command.task_id) and stops_or_inspects:
         return
-    if record.restore is not None:
+    # A failed restore stays in the record, also during a later reseed.
+    if record.restore is not None and record.restore.stage is not RestoreStage.FAILED:
         yield from _check_restore_command(record, record.restore, command)
     else:
         yield from _check_reseed_command(record, command)

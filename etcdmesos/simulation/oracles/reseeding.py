@@ -73,6 +73,7 @@ def reseeds_only_when_quorum_is_gone(ledger: Ledger, fact: Stored) -> Iterator[s
     for name in _members_reporting_leader(knowledge, ledger, record):
         yield f"a reseed is {reseed.stage.value}, but {name} recently reported a leader"
     quorum_impossible = lacks_quorum_without(record, dead)
+    too_few_can_vote = lacks_quorum_without(record, dead | readdressed_members(record))
     # RELEASING is the stage of a cancelled attempt, so whatever follows it is a new one.
     begins = before is None or before.stage is ReseedStage.RELEASING
     if not quorum_impossible:
@@ -81,14 +82,12 @@ def reseeds_only_when_quorum_is_gone(ledger: Ledger, fact: Stored) -> Iterator[s
                 f"a reseed is {reseed.stage.value}, "
                 f"but {name} is running and refused to say whether there is a leader"
             )
-        yield from _check_no_recent_commit(ledger, knowledge, reseed)
+        if not too_few_can_vote:  # otherwise that commit was before the addresses changed
+            yield from _check_no_recent_commit(ledger, knowledge, reseed)
         if begins:
             yield from _check_no_healthy_quorum(knowledge, record)
     if begins and not reseed.by_operator:
-        cannot_vote = dead | readdressed_members(record)
-        yield from _check_automatic_start(
-            ledger, knowledge, quorum_impossible=lacks_quorum_without(record, cannot_vote)
-        )
+        yield from _check_automatic_start(ledger, knowledge, quorum_impossible=too_few_can_vote)
 
 
 def _check_no_recent_commit(

@@ -625,3 +625,11 @@ def test_availability_may_be_unknown_only_while_scheduler_state_is_stale(
     assert (not make.violation_of("the_headline_is_true", *fault, unknown)) is (
         replaced and outdated
     )
+
+
+def test_a_reseed_may_stop_members_although_a_failed_restore_is_still_in_the_record() -> None:
+    record = evolve(reseedings.SERVED, restore=restorings.FAILED, reseed=reseedings.HOLDING)
+    hold = reseedings.sent_to_executor(reseedings.HOLD)
+    assert make.violation_of("orders_are_on_record", make.stored(record), hold) == ""
+    without_reseed = make.stored(evolve(record, reseed=None))
+    assert "not in the record" in make.violation_of("orders_are_on_record", without_reseed, hold)
