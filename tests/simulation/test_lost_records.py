@@ -9,6 +9,7 @@ from attrs import evolve
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.state.events import ReplaceAsked
 from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.cluster.status.report import stats
@@ -526,6 +527,42 @@ def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> Non
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     world.run(3 * RESEED_TIMEOUT)
     assert world.observer.copies.serving_cluster()[0], status_text(world)  # a cluster serves
+
+
+def test_a_rebuild_advises_no_restore_while_a_new_master_waits_for_agents() -> None:
+    """The first agent registers without its data disk, and the other two have their data."""
+    world = cluster_on_volumes(backup_interval=1800.0)
+    hosts = member_hosts(world)
+    world.mesos.kill_master()
+    lose_power_and_record(world, hosts, [])
+    world.hosts[hosts[0]].disk.unmount()
+    world.mesos.power_on(hosts[0])
+    world.mesos.start_master()
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    run_until(world, lambda: any(copy.member.data_gone for copy in saved_record(world).leftovers))
+    assert "waiting for 2 agents to register" in status_text(world)
+    assert "-restore-from" not in status_text(world)
+    for host in hosts[1:]:
+        world.mesos.power_on(host)
+    world.run(3 * RESEED_TIMEOUT)
+    assert world.observer.copies.serving_cluster()[1] >= world.ledger.acknowledged.keys()
+
+
+def test_a_restore_after_a_rebuild_repeats_no_revision_of_a_lost_reseed() -> None:
+    """The reseeded cluster takes no backup, and is lost together with the record."""
+    world = cluster_on_volumes(agents=6, backup_interval=1800.0)
+    world.storage.bare = True  # the backup target rejects uploads
+    reseed_without_two_members(world)
+    lost_revision = max(world.ledger.data.write_by_revision)
+    assert lost_revision > REVISION_BUMP
+    lose_power_and_record(world, member_hosts(world), [])
+    world.storage.bare = False
+    world.run(3 * RESEED_TIMEOUT)
+    restore = evolve(world.settings.restore, source=Source())  # -restore-from=latest
+    world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+    run_until(world, lambda: bool(saved_record(world).restores))
+    restored = saved_record(world).restores[-1]
+    assert restored.revision + restored.bump > lost_revision
 
 
 def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:

@@ -66,6 +66,9 @@ def reading_deadline(model: Model) -> float:
 
 def _no_member_list_reason(model: Model, unread: tuple[str, ...], now: float) -> Reason:
     """Return why no data directory has given a member list: none was found, or none read yet."""
+    if (state := model.mesos.master_state) is not None and state.outstanding_agents:
+        # These agents may have data that a new master does not list yet, so advise no restore.
+        return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     directories = model.record.leftovers  # a rebuild saves every data directory that it finds here
     if all(directory.member.data_gone for directory in directories):
         # Nothing is left to rebuild from, just as if Mesos listed no tasks or volumes at all.

@@ -64,7 +64,11 @@ def revision_bump(model: Model, revision: int, generation: int) -> int:
     """
     if not can_bump_revisions(model):
         return 0
-    highest = max(highest_revision(model), _highest_revision_of_earlier_clusters(model))
+    # A rebuilt record lacks the earlier revisions, but each generation may have added one bump.
+    earlier_bumps = REVISION_BUMP * (model.record.generation - 1)
+    highest = max(
+        highest_revision(model), _highest_revision_of_earlier_clusters(model), earlier_bumps
+    )
     attempt_number = generation - model.record.generation
     return max(0, highest - revision) + REVISION_BUMP * attempt_number
 
