@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import define, field, frozen
 
+from etcdmesos.cluster.corruption.schedule import MAX_STRETCH
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.members import external_members
@@ -167,6 +168,10 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     """Stop all faults, and require a valid final state `within` seconds.  Raises Violation."""
     world.heal()
     _run_until_settled(world, until=world.clock.now + within)
+    if world.options.database_keys and world.observer.damage.detectably_corrupt_voters():
+        # A large database is compared less often, so its wrong value is found that much later.
+        longest_interval = MAX_STRETCH * world.settings.compare_interval
+        _run_until_settled(world, until=world.clock.now + longest_interval)
     world.check()
     settled = world.observer.final_state()
     if world.trace.on and settled.model is not None:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.simulated.proxy.heavy_reader import HeavyReader
+from tests.simulation.scenarios.corruption import cluster_with_comparisons, damage
 from tests.simulation.scenarios.large_clusters import (
     a_large_database_is_compared,
     fault_free_cluster,
 )
+from tests.simulation.scenarios.quorum_risks import run_until, saved_record
 from tests.simulation.scenarios.slow_members import leader
 
 
@@ -69,3 +72,13 @@ def test_a_new_scheduler_waits_for_the_answers_of_busy_members() -> None:
     world.restart_schedulers()
     world.run(40.0)
     assert world.scheduler.model.availability.writable
+
+
+def test_a_run_waits_for_the_next_comparison_of_a_large_database() -> None:
+    """Hashing takes 3 s, so the next comparison is six intervals away, beyond the time limit."""
+    world = cluster_with_comparisons(None, database_keys=3_000_000, compare_interval=20.0)
+    run_until(world, lambda: bool(world.scheduler.model.comparison.last_result.agreeing))
+    follower = next(process for process in world.etcd.processes if process is not leader(world))
+    damage(follower)
+    settle(world, within=30.0)
+    assert saved_record(world).member(follower.options.name) is None
