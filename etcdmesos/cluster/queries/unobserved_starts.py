@@ -6,10 +6,10 @@ An earlier scheduler may have died before it saved their start, or the record ma
 from __future__ import annotations
 
 from etcdmesos.backups.manifest import origin_of
-from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.members import dead_names, statuses
 from etcdmesos.cluster.queries.missing_data import sandbox_shows_data
 from etcdmesos.cluster.queries.new_cluster import earlier_origins
-from etcdmesos.cluster.queries.quorum import quorum
+from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum, quorum_impossible
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.mesos.resources import volume_id
@@ -31,7 +31,12 @@ def exited_before_start_was_saved(model: Model, member: Member) -> bool:
     if member.step is not Step.LAUNCHING or member.role is not Role.VOTER:
         return False
     serving_cluster = record.served and record.restore is None
-    return serving_cluster and model.has_exited(member) and _left_data_unobserved(model, member)
+    if not (serving_cluster and model.has_exited(member)):
+        return False
+    # The record does not say how a task failed.  Look for its data if no quorum is left without it.
+    unexplained = any(s.state is TaskState.FAILED and s.confirmed for s in statuses(model, member))
+    is_needed = quorum_impossible(possible_voter_sets(record), dead_names(model), held=frozenset())
+    return (unexplained and is_needed) or _left_data_unobserved(model, member)
 
 
 def may_have_served_unobserved(model: Model, member: Member) -> bool:
