@@ -352,7 +352,8 @@ def _forget_earlier_tasks(
     newest_task = member.tasks[-1]
     if status.task_id != newest_task.id or len(member.tasks) == 1:
         return context, member
-    earlier_ids = [task.id for task in member.tasks[:-1]]
+    # A scheduler with an outdated record may have used an earlier task's ID again.
+    earlier_ids = {task.id for task in member.tasks} - {newest_task.id}
     member = evolve(member, tasks=(newest_task,))
     model = context.model
     mesos = context.model.mesos
