@@ -5,6 +5,8 @@ Each test prints its world's trace, which pytest shows after a failure, or with 
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from attrs import evolve
 
@@ -137,6 +139,21 @@ def test_the_advice_after_a_failed_restore_includes_the_change_log():
     wait_until(world, lambda: Code.RESTORE_GIVEN_UP in world.operator.reason_codes())
     assert "-at=end" in status_text(world)
     assert_ends_healthy(world, writes)
+
+
+def test_the_advice_for_a_damaged_change_log_restores_the_writes_before_the_damage():
+    """All members lose their data, and the second newest segment of the change log is damaged."""
+    world, _ = cluster_with_writes(keeps_sandboxes=False, restore_automatic=True, **BACKUPS)
+    world.run(20.0)
+    world.storage.segments.damage(world.storage.segments.intact()[-2], gone=False)
+    world.restart_schedulers()  # the scheduler also has the newest revisions in memory
+    for executor in list(world.executors.running):
+        executor.kill()
+    wait_until(world, lambda: Code.RESTORE_GIVEN_UP in world.operator.reason_codes())
+    advised_revision = re.search(r"-at=(\d+)", status_text(world))[1]
+    settle(world)
+    assert healthy(world)
+    assert saved_record(world).restores[-1].revision == int(advised_revision)
 
 
 @pytest.mark.parametrize("over_living", [False, True])

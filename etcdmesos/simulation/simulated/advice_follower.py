@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from attrs import evolve
 
-from etcdmesos.backups.moment import END
+from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import events as e
@@ -196,6 +196,8 @@ class AdviceFollower:
         source = next((word for word in step.arguments if not word.startswith("-")), LATEST)
         if "restore -older" in step.message:
             return partial(operator.restore, older=True)
+        if revision := re.search(r"-at=(\d+)$", str(step)):
+            return partial(operator.restore, source, at=Moment(revision=int(revision[1])))
         return partial(
             operator.restore,
             backups[-1].name if source == "BACKUP" or "another backup" in step.message else source,
