@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from etcdmesos.cluster.health.availability import availability
+from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 from etcdmesos.simulation.world import World
@@ -230,6 +232,25 @@ def test_a_former_members_volume_is_kept_while_the_others_disagree():
     world.mesos.power_on(host)
     world.run(60.0)
     assert world.mesos.disks[host].total.volume_ids()
+
+
+@pytest.mark.parametrize(("damaged", "kept"), [((), []), (("etcd-2", "etcd-3"), [DAMAGED])])
+def test_a_rebuild_keeps_a_removed_members_data_only_if_no_majority_agrees(
+    damaged: tuple[str, ...], kept: list[str]
+) -> None:
+    """A corrupt member is replaced, and then the record that keeps its data is lost.
+
+    If the `damaged` members then have different wrong values, that data may have the correct ones.
+    """
+    world = scenarios.a_value_is_corrupted(agents=5)
+    assert corrupt_leftovers(world) == [DAMAGED]
+    for name, key in zip(damaged, list(world.ledger.acknowledged)[1:], strict=False):
+        etcd_of(world, name).corrupt_value(key)
+    world.inject(RecordLost())
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(15.0)
+    assert saved_record(world).members
+    assert [leftover.name for leftover in saved_record(world).leftovers] == kept
 
 
 def test_a_cluster_does_not_shrink_while_its_members_disagree():

@@ -81,8 +81,11 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
         # The record did not know this data, so only the report shows which cluster wrote it.
         if not assess(model, context.now).serving:
             return context  # only a serving quorum is sure to have all of its cluster's writes
-        # So the current cluster's data is shared entirely, and another cluster's not at all.
-        shared_up_to = snapshot.revision if stopped_report.cluster_id == record.cluster_id else 0
+        # So the current cluster's data is shared entirely, and another cluster's not at all.  But
+        # if members differ and no majority agrees, this may be the last correct copy of a value.
+        is_disputed = model.comparison.last_result.differs_without_majority
+        is_shared = stopped_report.cluster_id == record.cluster_id and not is_disputed
+        shared_up_to = snapshot.revision if is_shared else 0
         leftover = evolve(
             leftover, cluster_id=stopped_report.cluster_id, shared_revision=shared_up_to
         )
