@@ -1,4 +1,4 @@
-"""Members have their data on reachable agents, but another program has taken their ports."""
+"""Members have their data on reachable agents, but their ports are taken or their launches fail."""
 
 from __future__ import annotations
 
@@ -72,3 +72,23 @@ def test_the_backoff_from_an_earlier_outage_does_not_cause_a_reseed():
     world.run(60.0)
     settle(world, 300.0)
     assert saved_record(world).generation == 1  # no reseed
+
+
+@pytest.mark.parametrize(("failures", "generation"), [(0, 1), (100, 2)])
+def test_a_majority_that_shares_the_survivors_agent_is_replaced_only_if_it_cannot_be_launched(
+    failures: int, generation: int
+) -> None:
+    """Two of three members on one agent are killed, and its next `failures` launches fail.
+
+    The oracles must not take the survivor's executor as proof that the others could run.
+    """
+    world = healthy_cluster(
+        None, 1, cluster_size=3, single_instance=False, volume_size=512.0, reseed_timeout=20.0
+    )
+    world.run(20.0)
+    world.mesos.fail_next_launch(world.mesos.agents[0], failures)
+    for executor in world.executors.running[:2]:
+        executor.kill()
+    assert bool(world.observer.copies.census().majority) == (not failures)
+    world.run(40.0)
+    assert saved_record(world).generation == generation

@@ -617,6 +617,18 @@ class CopyWatch:
         is_taken = host.name in mesos.agents and mesos.is_port_taken(host.name, port)
         return address != host.address or is_taken
 
+    def _can_run(self, stored: _StoredData) -> bool:
+        """Return whether this member has an executor, or could get one.
+
+        Another member's executor makes a shared machine reachable, but cannot start this etcd.
+        """
+        # The directory is named <member> or <member>-<generation>, and an executor <member>-<task>.
+        directory = stored.path.rpartition("/")[2]
+        containers = (executor.container for executor in self._world.executors.running)
+        members = (x.executor_id.rpartition("-")[0] for x in containers if x.host is stored.host)
+        has_executor = any(f"{directory}-".startswith(f"{member}-") for member in members)
+        return has_executor or self.reachability.could_launch(stored.host)
+
     def _intact_majority(self) -> tuple[str, ...]:
         """Return the machines whose data could give the current cluster a quorum, or ().
 
@@ -631,7 +643,7 @@ class CopyWatch:
         own_lists = {
             voter: set(stored[voter].data.state().voters)
             for voter in voters & stored.keys()
-            if not self._has_lost_its_address(stored[voter])
+            if not self._has_lost_its_address(stored[voter]) and self._can_run(stored[voter])
         }
         for size in range(quorum(len(voters)), len(own_lists) + 1):
             for group in itertools.combinations(sorted(own_lists), size):

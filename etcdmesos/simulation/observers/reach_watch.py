@@ -71,9 +71,10 @@ class ReachWatch:
     def __init__(self, world: World) -> None:
         self._world = world
         self._polled_at = 0.0
-        # Three kinds of outage: an unreachable endpoint, a machine whose etcd hangs or whose disk
-        # is impaired, and an impaired link between two endpoints.
+        # Four kinds of outage: an unreachable endpoint, an agent that launches no task, a machine
+        # whose etcd hangs or whose disk is impaired, and an impaired link between two endpoints.
         self._outages: defaultdict[str, Outage] = defaultdict(Outage)
+        self._launch_outages: defaultdict[str, Outage] = defaultdict(Outage)
         self._hangs: defaultdict[str, Outage] = defaultdict(Outage)
         self._link_outages: defaultdict[tuple[str, str], Outage] = defaultdict(Outage)
         self._restarted: set[Host] = set()
@@ -82,6 +83,10 @@ class ReachWatch:
     def outage(self, endpoint: str) -> Outage:
         """Return the latest outage of a machine, or of the backup target."""
         return self._outages[endpoint]
+
+    def could_launch(self, host: Host) -> bool:
+        """Return whether a task could recently be launched on this machine."""
+        return self._launch_outages[host.name].is_over
 
     def can_work_together(self, hosts: tuple[str, ...]) -> bool:
         """Return whether etcds on these machines could recently run and reach each other."""
@@ -110,6 +115,8 @@ class ReachWatch:
             if host in schedulers:
                 continue
             self._outages[host.name].update(now, down=not self._reachable(host), watched=watched)
+            launches = self._launches_tasks(host)
+            self._launch_outages[host.name].update(now, down=not launches, watched=watched)
             stalled = host in hanging or host.disk.impaired
             self._hangs[host.name].update(now, down=stalled, watched=watched)
         if world.storage is not None:
@@ -181,7 +188,14 @@ class ReachWatch:
             return False  # the agent has a new ID, so no command reaches that executor
         if executors:
             return not any(executor.core.paused for executor in executors)
-        # No executor runs here, so the scheduler needs an offer, and a launch that succeeds.
+        return self._launches_tasks(host)
+
+    def _launches_tasks(self, host: Host) -> bool:
+        """Return whether no fault withholds the offers of `host`, or makes its launches fail."""
+        mesos = self._world.mesos
+        disk = mesos.disks.get(host.name)
+        if disk is None:
+            return True  # an external member needs no task
         if mesos.is_deactivated(host.name):
             return False
         return not disk.launches_to_fail and host.name not in mesos.registry.offered_elsewhere
