@@ -499,6 +499,9 @@ def _on_command_failed(knowledge: SchedulerKnowledge, event: CommandFailed) -> N
 
 
 def _on_record_loaded(knowledge: SchedulerKnowledge, event: RecordLoaded[Record]) -> None:
+    if event.record is None or event.record.epoch < knowledge.rebuilt_epoch:
+        # The rebuilt record was not saved.  Its epoch now goes to the record that was loaded.
+        knowledge.rebuilt_epoch = 0
     _learn_from_record(knowledge, event.record)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.simulation import facts as f
+from etcdmesos.statemachine.step import RecordLoaded
 from tests.simulation.oracles import make
 from tests.simulation.oracles.replaced_records import REBUILT, rebuilt
 
@@ -27,6 +28,19 @@ def test_oracle_rejects_rebuilt_scheduler_state_that_lists_a_running_member_as_d
     dead = evolve(member, tasks=(evolve(member.tasks[0], final_state="TASK_GONE"),))
     trace = (make.etcd_started(1), *rebuilt(evolve(REBUILT, members=(dead,))))
     assert "etcd-1-1 has exited" in make.violation_of("rebuilt_records_fit_what_runs", *trace)
+
+
+def test_the_save_after_an_unsaved_rebuild_is_not_judged_as_a_rebuilt_record() -> None:
+    """The rebuilt record is not saved, so the scheduler reloads the old one and claims it again.
+
+    That save has the rebuilt record's epoch, but the old record's counters.
+    """
+    *unsaved, _ = rebuilt()
+    claim = make.stored(evolve(make.SERVED, epoch=REBUILT.epoch), process=2)
+    reloaded = make.stepped(RecordLoaded(record=make.SERVED), process=2)
+    trace, oracle = (make.etcd_started(4), *unsaved), "rebuilt_records_fit_what_runs"
+    assert make.violation_of(oracle, *trace, reloaded, claim) == ""
+    assert "etcd-4 again" in make.violation_of(oracle, *trace, claim)
 
 
 def test_a_task_id_forgotten_in_a_state_rollback_may_be_reused_once() -> None:
