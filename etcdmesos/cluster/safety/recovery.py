@@ -114,11 +114,14 @@ def may_reseed(model: Model, now: float) -> Verdict:
     recover with their own data.  It also waits while a newer copy may exist elsewhere.
     """
     quorum_loss = model.quorum_watch
-    if quorum_loss is not None and (awaited := members_expected_back(model, now)):
-        # A restart with their own data loses no acknowledged write, but a reseed may.
-        return Wait(*describe_restart_wait(model, awaited, now))
     # The conditions for an operator's reseed apply to an automatic one too.
     precondition = may_reseed_for_operator(model, now)
+    if quorum_loss is not None and (awaited := members_expected_back(model, now)):
+        # Endless retries must not hide the advice to declare their members dead.
+        if isinstance(precondition, Wait) and all(_is_retried_in_vain(model, m) for m in awaited):
+            return precondition
+        # A restart with their own data loses no acknowledged write, but a reseed may.
+        return Wait(*describe_restart_wait(model, awaited, now))
     if isinstance(precondition, Wait):
         return precondition
     if quorum_loss is None:
@@ -139,6 +142,12 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(blocker)
     backoff = _wait_after_failed_reseeds(model, quorum_loss.since, now)
     return backoff or _verdict_after_timeouts(model, quorum_loss, now)
+
+
+def _is_retried_in_vain(model: Model, member: Member) -> bool:
+    """Return whether Mesos has lost the member's task, and restarts on a new agent keep failing."""
+    is_lost = any(status.unreachable for status in statuses(model, member))
+    return is_lost and model.member_view(member.name).restart_count > MAX_RESTARTS
 
 
 def _needs_operator(model: Model) -> bool:
