@@ -161,7 +161,8 @@ class _EtcdPort:
             if self._hosts.etcd.network.listener(command.host, port) is not None
         ]
         # The target must be empty for a new member, and when data is moved in from elsewhere.
-        target_must_be_empty = own_data is None or source not in ("", target)
+        on_volume = bool(volume) and source.startswith(f"{volume}/")
+        target_must_be_empty = own_data is None or not (source in ("", target) or on_volume)
         if target_must_be_empty and isinstance(existing, DataDirectory) and not existing.empty:
             reason = f"the data directory {command.data_directory} is not empty"
             self._post(CommandFailed(command=command, reason=reason))
@@ -181,13 +182,19 @@ class _EtcdPort:
             self._post(CommandFailed(command=command, reason=f"somebody runs on {source}"))
             return
         if source != target:  # on a persistent volume, the data may already be in place
-            disk = self._host.disk
-            disk.delete(target)
-            disk.rename(source, target)
-            disk.moved_paths.add(source)
-            if self._hosts.watcher is not None:
-                self._hosts.watcher.on_data_moved(self._host, source, target)
+            seed = self._host.disk.read(target)
+            if isinstance(seed, DataDirectory) and not seed.empty:  # a reseed left it on the volume
+                self._move(target, f"{source.rpartition('/')[0]}/failed-{generation_of(source)}")
+            self._move(source, target)
         self._post(EtcdPrepared(version=self._hosts.version))
+
+    def _move(self, source: str, target: str) -> None:
+        disk = self._host.disk
+        disk.delete(target)
+        disk.rename(source, target)
+        disk.moved_paths.add(source)
+        if self._hosts.watcher is not None:
+            self._hosts.watcher.on_data_moved(self._host, source, target)
 
     def _in_use(self, path: str) -> bool:
         """Return whether `path` is in the sandbox or on the volume of another running executor."""
