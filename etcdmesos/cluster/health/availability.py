@@ -400,6 +400,8 @@ def _too_early_to_judge(model: Model, member: Member, now: float) -> bool:
     view = model.member_view(member.name)
     if model.has_exited(member) or view.refusal or fresh_view(model, member, now) is not None:
         return False
+    if down_reason(model, member):
+        return False  # its executor reports that etcd is down, and a lost cluster is not probed
     if view.latest is None and view.restart is not None:
         return False  # it was dead, and has not answered since
     if view.failing_since is None:
