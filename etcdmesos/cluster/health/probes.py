@@ -45,10 +45,11 @@ def _worth_probing(model: Model, member: Member) -> bool:
     # Probe if any task that Mesos has reported on may be alive.
     if not all(status.dead for status in task_statuses):
         return True
-    awaits_mesos_report = not task_statuses or any(
-        task.id in model.mesos.unreconciled_tasks for task in member.tasks
-    )
-    return awaits_mesos_report and member.step is Step.VOTER and is_active_scheduler
+    unreconciled = any(task.id in model.mesos.unreconciled_tasks for task in member.tasks)
+    awaits_mesos_report = not task_statuses or unreconciled
+    # The master may never answer, and `declare-dead` accepts only a member whose probes fail.
+    is_overdue = unreconciled and model.mesos.reconcile_wait >= model.settings.reconcile_most
+    return awaits_mesos_report and (member.step is Step.VOTER or is_overdue) and is_active_scheduler
 
 
 def _plan_member_probe(context: Context, member: Member) -> Context:

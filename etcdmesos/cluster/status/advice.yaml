@@ -21,7 +21,8 @@ reasons:
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
     missing agent.  Until then, the scheduler replaces no members and takes no backups.  If the machine is permanently
-    off, [declare its member dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
+    off, or its agent was marked gone meanwhile,
+    [run `etcd-mesos-ctl declare-dead`](guide/runbooks.md#members-that-mesos-has-lost-sight-of) for its member
   framework_removed: >-
     All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Stop all
     schedulers, and start one with `-rebuild-record` [before Mesos deletes the

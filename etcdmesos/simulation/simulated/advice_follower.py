@@ -1,7 +1,7 @@
 """The part of the simulated operator that polls the status, and does what it advises.
 
 Apart from the scheduler's texts, it knows only what a person could look up: which backups pass
-`backup verify`, whether an agent is deactivated, and whether a member's etcd runs.
+`backup verify`, whether an agent is deactivated or gone, and whether a member's etcd runs.
 """
 
 from __future__ import annotations
@@ -211,9 +211,16 @@ class AdviceFollower:
         if world.outsiders is not None and "external" in step.message:
             return world.outsiders.declare_dead
         running = {process.options.name for process in world.etcd.processes}
-        if not step.arguments or running.intersection(step.arguments):
+        names = step.arguments or self._members_marked_gone(step.message)
+        if not names or running.intersection(names):
             return None
-        return partial(world.operator.send, e.DeclareDeadAsked, members=step.arguments)
+        return partial(world.operator.send, e.DeclareDeadAsked, members=names)
+
+    def _members_marked_gone(self, message: str) -> tuple[str, ...]:
+        """Return the members whose tasks `message` names, and whose agents are marked as gone."""
+        model, gone = self._world.scheduler.model, self._world.mesos.registry.gone
+        members = model.record.members if model else ()
+        return tuple(m.name for m in members if m.agent_id in gone and f"{m.name}-" in message)
 
     def _release(self, step: AdvisedStep) -> _Action:
         send = partial(self._world.operator.send, e.ReleaseAsked, members=step.arguments)

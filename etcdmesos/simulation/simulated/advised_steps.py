@@ -9,7 +9,7 @@ from functools import cache
 from attrs import field, frozen
 
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.reason import Reason
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.advice import read_advice
 from etcdmesos.cluster.status.why import reasons
@@ -76,5 +76,7 @@ def advised_steps(model: Model, now: float) -> list[AdvisedStep]:
         step
         for reason in shown
         for step in steps_in(str(reason), _advice().action(reason.code))
-        if not (step.last_resort and can_wait) or step.name == "REACTIVATE_AGENT"
+        if not (step.last_resort and can_wait)
+        or step.name == "REACTIVATE_AGENT"
+        or reason.code is Code.WAITING_FOR_TASK_STATES  # this wait may never end
     ]
