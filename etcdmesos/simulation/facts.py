@@ -358,6 +358,9 @@ class Copy:
     """The copy is gone only because the product deleted it, or let its task exit."""
     member: str = ""
     """The name of the member, if this is its own data and nothing else."""
+    unproven: frozenset[str] = frozenset()
+    """The keys from a change log that begins after the data's committed writes.  No scheduler can
+    know that the data's uncommitted writes are the ones that fill this gap."""
 
 
 @frozen(kw_only=True)

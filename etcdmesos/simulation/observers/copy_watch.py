@@ -563,17 +563,23 @@ class CopyWatch:
             return
         log = self._world.observer.log
         target = self.reachability.outage(BACKUPS)
+        directories = {self._as_copy(item): item.data for item in self._intact_directories()}
+
+        def extended(copy: f.Copy, cluster: str, *, stored: bool) -> f.Copy:
+            data = directories.get(copy)
+            committed = copy.keys if data is None else frozenset(data.state().keys)
+            keys = log.extend_keys(copy.keys, cluster, stored=stored)
+            unproven = keys - copy.keys - log.extend_keys(committed, cluster, stored=stored)
+            return evolve(copy, keys=keys, unproven=unproven, member="")
+
         for copy, cluster in self._copies_by_cluster():
-            keys = log.extend_keys(copy.keys, hex_id(cluster), stored=False)
             name = f"{copy.name} with the scheduler's change log"
-            yield evolve(copy, name=name, keys=keys, member="")
+            yield evolve(extended(copy, hex_id(cluster), stored=False), name=name)
             yield evolve(
-                copy,
+                extended(copy, hex_id(cluster), stored=True),
                 name=f"{copy.name} with the stored change log",
-                keys=log.extend_keys(copy.keys, hex_id(cluster), stored=True),
                 reachable=copy.reachable and not target.ongoing,
                 unreachable_for=max(copy.unreachable_for, target.seconds),
-                member="",
             )
 
     def _as_copy(self, stored: _StoredData) -> f.Copy:

@@ -110,8 +110,9 @@ def _consent_covers(
     if chosen_member:
         # A reseed from a named member gives up the data of all others.
         return copy.member != chosen_member
-    # A plain reseed gives up only unreachable data, and an unfinished reseed's writes.
-    return copy.unreachable_for > 0 or _went_to_abandoned_reseed(ledger, consent, write)
+    # A plain reseed gives up only what it cannot reach or use, and an unfinished reseed's writes.
+    is_unusable = copy.unreachable_for > 0 or write.key in copy.unproven
+    return is_unusable or _went_to_abandoned_reseed(ledger, consent, write)
 
 
 def _went_to_abandoned_reseed(ledger: Ledger, consent: Consent, write: WriteAcknowledged) -> bool:

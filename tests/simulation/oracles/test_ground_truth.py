@@ -25,6 +25,7 @@ from tests.simulation.oracles.copies import (
 LONG_AWAY = evolve(COPY, reachable=False, unreachable_for=240.0, max_unreachable_for=240.0)
 BRIEFLY_AWAY = evolve(COPY, reachable=False, unreachable_for=30.0, max_unreachable_for=30.0)
 GONE = evolve(COPY, destroyed=True)
+LOG_AFTER_GAP = evolve(COPY, name="data with a later log", unproven=COPY.keys)
 SEED_COPY = f.Copy(name="aside/failed-2 on agent-1", keys=frozenset({"k", "s"}))
 SEED_WRITTEN_TO = (began("c2", "k"), wrote("s", "c2", 1002, at=30.0))
 ANOTHER_NAMED = evolve(ACCEPTED, member="etcd-2")
@@ -38,6 +39,7 @@ EXCUSED = {
     "every copy was unreachable for the timeout": replaced(LONG_AWAY),
     "the copy returned a moment ago": replaced(evolve(LONG_AWAY, reachable=True)),
     "an operator did not wait for it": (ACCEPTED, *replaced(BRIEFLY_AWAY)),
+    "an operator gave up a log that cannot be used": (ACCEPTED, *replaced(LOG_AFTER_GAP)),
     "an operator named another member": (ANOTHER_NAMED, *replaced(COPY)),
     "an operator asked for the backup": (RESTORES, *RESTORED),
     "it returned after the operator asked for a restore": (LATEST, *RESTORED),
@@ -58,6 +60,7 @@ EXCUSED = {
 }
 REFUSED = {
     "they were in data/etcd-1 on agent-1, which was reachable": replaced(LONG_AWAY, COPY),
+    "they were in data with a later log": replaced(LOG_AFTER_GAP),
     "unreachable for only 30 s": replaced(BRIEFLY_AWAY),
     "which the product destroyed": replaced(evolve(LONG_AWAY, destroyed=True)),
     "cluster c2 started without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
