@@ -334,6 +334,7 @@ class CopyWatch:
     def on_record_rolled_back(self, time: float) -> None:
         """Note that a fault has reset the scheduler's record to `time`, so it omits newer data."""
         self._record_cutoff_time = min(self._record_cutoff_time, time)
+        self._census_by_seed.clear()  # the older record may use a seed's token again
 
     def on_deleted(self, host: Host, path: str, content: DiskContent) -> None:
         """Report an intact data directory that was deleted because of etcd-mesos, not a fault."""
