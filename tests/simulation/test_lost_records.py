@@ -8,6 +8,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.lost_record.building import SKIPPED_GENERATIONS
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.state.events import ReplaceAsked
@@ -560,6 +561,25 @@ def test_a_rebuild_gives_a_disk_time_to_be_mounted_before_it_reports_that_no_dat
     assert "waiting to read the data of etcd-1" in status_text(world)
     world.run(RESEED_TIMEOUT)
     assert "the record cannot be rebuilt" in status_text(world)
+
+
+def test_a_second_rebuild_skips_the_generations_of_the_first() -> None:
+    """A new master lists only the restarted member's task, whose label has the first generation.
+
+    If a generation were used twice, two reseeded clusters could get the same cluster ID.
+    """
+    world = cluster_on_volumes(cluster_size=1)
+    hosts = member_hosts(world)
+    generations = []
+    for _ in range(2):
+        world.mesos.fail_over()
+        world.run(30.0)
+        lose_power_and_record(world, hosts, hosts)
+        world.restart_schedulers(run_mode=RunMode.REBUILD)
+        world.run(3 * RESEED_TIMEOUT)
+        assert phase(world) == "healthy", status_text(world)
+        generations.append(saved_record(world).generation)
+    assert generations[1] >= generations[0] + SKIPPED_GENERATIONS
 
 
 def test_a_restore_after_a_rebuild_repeats_no_revision_of_a_lost_reseed() -> None:

@@ -75,6 +75,8 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
     labels = [labels for _, labels in inventory.tasks]
     seen_generations = [
         *(label.generation for label in labels),
+        # A restarted member keeps its generation, but its epoch counts the earlier rebuilds.
+        *(label.epoch // SKIPPED_EPOCHS * SKIPPED_GENERATIONS for label in labels),
         *(number for _, number in reported_generations(model)),
     ]
     generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
