@@ -151,7 +151,7 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     """Check that a restore without a named source chooses its framework's newest verified backup.
 
     It may fall back to an older one only if that was allowed.  It may also skip a backup that was
-    taken without a quorum (`survivor`) and has no higher revision.
+    taken without a quorum (`survivor`) and has no higher revision, or is of a replaced cluster.
     """
     point = _newly_chosen_point(ledger.saved_record, fact.record)
     restore = fact.record.restore
@@ -171,7 +171,8 @@ def older_ones_are_allowed(ledger: Ledger, fact: Stored) -> Iterator[str]:
     for name, backup in ledger.restores.verified_backups.items():
         if name <= point.name or name in restore.refused:
             continue
-        may_be_skipped = backup.survivor and backup.revision <= point.revision
+        is_replaced = backup.leftover and backup.generation < record.generation
+        may_be_skipped = backup.survivor and (backup.revision <= point.revision or is_replaced)
         if is_eligible(name) and not may_be_skipped:
             newer.append(backup.name)
     if newer:

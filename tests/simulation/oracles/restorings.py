@@ -65,6 +65,14 @@ CHECKED = make.stepped(e.BackupChecked(source=Source(), point=POINT))
 LOST = (*CONNECTED, make.stored(SERVED), *DEAD)
 
 
+def former_members_backup(generation):
+    """Return the upload of a former member's data, which has a higher revision than POINT."""
+    manifest = backed_up.manifest(
+        13, survivor=True, leftover=True, generation=generation, revision=9
+    )
+    return f.BackupCompleted(manifest=manifest, sound=True, revision=9)
+
+
 def restoring(restore: Restore, *members: Any, **changes: Any) -> Record:
     """Return the record of a lost cluster that is being restored."""
     lost = {"members": members, "lost_members": SERVED.members, "restore": restore, **changes}
@@ -319,6 +327,11 @@ REFUSED = (
     ),
     (
         "older_ones_are_allowed",
+        (*BEGUN, former_members_backup(1), CHECKED, stored(CHOSEN)),
+        "is newer",
+    ),
+    (
+        "older_ones_are_allowed",
         (
             *BEGUN,
             CHECKED,
@@ -391,6 +404,7 @@ ACCEPTED = (
         (*BEGUN, CHECKED, stored(CHOSEN), stored(FETCHING, SEED)),
     ),
     ("older_ones_are_allowed", (*BEGUN, SURVIVOR, CHECKED, stored(CHOSEN))),
+    ("older_ones_are_allowed", (*BEGUN, former_members_backup(0), CHECKED, stored(CHOSEN))),
     ("orders_are_on_record", (stored(FETCHING, SEED), sent_to_executor(FETCH))),
     ("executors_obey_the_highest_epoch", (*SEEDED, started(epoch_seen=3))),
     ("the_removed_stay_out", (*BEGUN, abandoned())),
