@@ -7,7 +7,6 @@ child processes exit with this program.
 
 from __future__ import annotations
 
-import ctypes
 import http.client
 import json
 import os
@@ -33,6 +32,7 @@ from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.adapters.http.listen_socket import reserve_port
 from etcdmesos.adapters.processes import programs
+from etcdmesos.adapters.processes.child_process import kill_when_parent_dies
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.backups.manifest import origin_in
 from etcdmesos.backups.timelines import group_into_timelines, open_timelines
@@ -65,7 +65,6 @@ CLIENT_CERT_NAME = "client"
 """The name of the client certificate made with -tls."""
 STATUS_POLL_SECONDS = 0.25
 """The time between requests to the scheduler's /v1/status."""
-PR_SET_PDEATHSIG = 1
 
 
 OWN_FLAGS = f.group(
@@ -368,7 +367,7 @@ def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path
             stdin=subprocess.DEVNULL,
             stderr=stderr,
             start_new_session=True,
-            preexec_fn=_die_with_parent,
+            preexec_fn=kill_when_parent_dies,
         )
     try:
         _print_status_changes(process, values)
@@ -383,13 +382,6 @@ def _run_scheduler(command: list[str], values: Mapping[str, Any], work_dir: Path
         lines = (work_dir / "scheduler.stderr").read_text(errors="replace").splitlines()
         print_stderr(lines[-1] if lines else "the scheduler exited")
     return process.returncode
-
-
-_prctl = ctypes.CDLL(None, use_errno=True).prctl
-
-
-def _die_with_parent() -> None:
-    _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def _print_status_changes(process: subprocess.Popen[bytes], values: Mapping[str, Any]) -> None:

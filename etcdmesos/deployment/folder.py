@@ -45,7 +45,6 @@ class ClusterFolder:
 
     path: Path
     scheduler: Service
-    proxy: Service
     record_url: str
     members_user: str
     reseed_policy: str
@@ -97,7 +96,6 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
     return ClusterFolder(
         path=folder,
         scheduler=scheduler,
-        proxy=proxy,
         record_url=setup.config.zk_framework_persist,
         members_user=setup.task_user,
         reseed_policy=setup.config.reseed_policy,

@@ -8,17 +8,14 @@ A bad body gets status 400 and one line of text.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from etcdmesos.local_mesos import calls
 from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.server import Endpoints, Listener, json_response, text_response
-
-Json = dict[str, Any]
-
 
 Action = Callable[[Json], Awaitable[Json]]
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from etcdmesos.local_mesos.model import offers, resources
-from etcdmesos.local_mesos.model.process import AgentSettings, MasterSettings
+from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSettings
 from etcdmesos.local_mesos.model.resources import Resources, format_duration
 
 AGENTS_MAX = 200
@@ -250,8 +250,6 @@ def servers_and_path(url: str) -> tuple[str, str]:
         raise ValueError("zk must be zk://host:port,host:port/path, without credentials")
     return servers, "/" + path.strip("/")
 
-
-Json = dict[str, Any]
 
 _RANGES = re.compile(r"\[(\d+-\d+(?:,\s*\d+-\d+)*)\]")
 _SET = re.compile(r"\{(.*)\}")

@@ -6,7 +6,7 @@ ends by itself.  Both are valid in any world, so a fault can be replayed and shr
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, TypeVar
 
 from attrs import frozen
@@ -102,8 +102,13 @@ class MessagesLost(Fault):
                 return None
             return 10 * drawn if drawn < 0.6 else 0.0
 
-        world.network.fate = fate
-        world.undo_after(self.seconds, lambda: setattr(world.network, "fate", None))
+        disturb_messages(world, fate, self.seconds)
+
+
+def disturb_messages(world: Any, fate: Callable[..., float | None], seconds: float) -> None:
+    """Let `fate` drop or delay the network's messages for `seconds`."""
+    world.network.fate = fate
+    world.undo_after(seconds, lambda: setattr(world.network, "fate", None))
 
 
 @frozen(kw_only=True)

@@ -188,7 +188,6 @@ def master_state(
     return MasterState(
         registered_agents=frozenset(),
         outstanding_agents=outstanding,
-        unreachable_agents=0,
         frameworks=tuple(
             ListedFramework(
                 id=framework,

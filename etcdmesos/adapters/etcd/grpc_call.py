@@ -33,8 +33,6 @@ _PREFIX = struct.Struct(">BI")
 """The prefix of a gRPC message: whether it is compressed, and its length."""
 STREAM_ID = 1
 UNIX_SCHEME = "unix://"
-REFUSED_PREFIX = "refused: "
-"""The prefix of the message of an error that etcd itself has sent."""
 CONNECTION_LOST = "the connection was lost in the middle of the stream"
 NOT_GRPC = "the response is not gRPC"
 NO_CERTIFICATE = "it needs a client certificate, but none is configured"
@@ -48,7 +46,7 @@ class Rejected(StreamFailed):
     """etcd returned an error."""
 
     def __init__(self, etcd_message: str) -> None:
-        super().__init__(f"{REFUSED_PREFIX}{etcd_message}")
+        super().__init__(f"refused: {etcd_message}")
         self.etcd_message = etcd_message
 
 

@@ -16,7 +16,7 @@ from functools import partial
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.etcd.grpc_call import REFUSED_PREFIX, call_grpc
+from etcdmesos.adapters.etcd.grpc_call import Rejected, call_grpc
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 from etcdmesos.cluster.state.commands import HashMembers
@@ -186,9 +186,10 @@ class Hasher:
                 tls_identity=self.tls_identity,
             )
             return Message(b"".join(responses))
+        except Rejected as error:
+            raise GatewayError(Outcome.REFUSED, error.etcd_message) from error
         except StreamFailed as error:
-            outcome = Outcome.REFUSED if str(error).startswith(REFUSED_PREFIX) else Outcome.UNKNOWN
-            raise GatewayError(outcome, str(error).removeprefix(REFUSED_PREFIX)) from error
+            raise GatewayError(Outcome.UNKNOWN, str(error)) from error
 
 
 def _header(response: Message) -> Message:

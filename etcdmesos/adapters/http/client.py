@@ -12,7 +12,6 @@ import contextlib
 import http.client
 import io
 import math
-import os
 import socket
 import ssl
 import threading
@@ -26,6 +25,7 @@ from attrs import field, frozen
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, system_tls_context
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.pool import Connection, Pool
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.errors import EtcdMesosError
 
 BLOCK_BYTES = 256 * 1024
@@ -259,7 +259,7 @@ def reason_of(error: Exception) -> str:
         is_temporary = error.errno == socket.EAI_AGAIN
         return "no name server answers" if is_temporary else "the host name is not known"
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
-        return os.strerror(error.errno).lower()
+        return os_error_text(error)
     return str(error) or type(error).__name__
 
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-import os
 import socket
 import ssl
 import threading
@@ -29,6 +28,7 @@ from etcdmesos.adapters.http.connection import (
 )
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.optional_tls import with_optional_tls
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import replace_surrogates
 from etcdmesos.untrusted_text import printable
@@ -160,9 +160,7 @@ class _Server(uvicorn.Server):
         error = context.get("exception")
         if isinstance(error, OSError) and error.errno in OUT_OF_RESOURCES:
             # The loop tries again every second.
-            self._listener.warn(
-                "cannot accept connections", reason=os.strerror(error.errno or 0).lower()
-            )
+            self._listener.warn("cannot accept connections", reason=os_error_text(error))
         else:
             loop.default_exception_handler(context)
 

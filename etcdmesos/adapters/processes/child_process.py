@@ -41,6 +41,11 @@ _PR_SET_PDEATHSIG = 1
 _prctl = ctypes.CDLL(None, use_errno=True).prctl
 
 
+def kill_when_parent_dies() -> None:
+    """Ask for SIGKILL when the thread that forked this process exits."""
+    _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
 class CannotStart(EtcdMesosError):
     """The child process cannot be started.  The message says why."""
 
@@ -169,7 +174,7 @@ class ChildProcess:
         parent = os.getpid()
 
         def die_with_the_parent() -> None:
-            _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+            kill_when_parent_dies()
             if os.getppid() != parent:  # the parent died before prctl took effect
                 os._exit(1)  # noqa: TID251
 

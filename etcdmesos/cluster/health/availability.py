@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.health import (
 from etcdmesos.cluster.queries.members import down_reason, refuses_status, seconds_silent, statuses
 from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.queries.quorum_loss import task_may_be_healthy
+from etcdmesos.cluster.queries.quorum_loss import task_healthy, task_may_be_healthy
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
@@ -345,10 +345,7 @@ def is_silent_without_report(model: Model, member: Member, now: float) -> bool:
 
     Its machine is probably lost.
     """
-    return bool(seconds_silent(model, member, now)) and any(
-        status.state is TaskState.RUNNING and status.healthy is not False
-        for status in statuses(model, member)
-    )
+    return bool(seconds_silent(model, member, now)) and task_healthy(model, member)
 
 
 def voters_hidden_from_scheduler(model: Model, now: float) -> tuple[str, ...]:

@@ -142,7 +142,7 @@ def transfer_leadership_before_stop(
     model = context.model
     view = context.model.leader_transfer
     # After a transfer, `state.leader` may be outdated until all members have been probed again.
-    leader_is_known = view.done_at is None or _all_probed_since(model, state, view.done_at)
+    leader_is_known = view.done_at is None or all_probed_since(model, state, view.done_at)
     if is_transferring(model, context.now) or not leader_is_known:
         return context
     if member.id != state.leader or view.tries >= MAX_TRANSFER_ATTEMPTS:
@@ -155,7 +155,7 @@ def transfer_leadership_before_stop(
     return transfer_leadership(context, state, next_leader)
 
 
-def _all_probed_since(model: Model, state: Assessment, moment: float) -> bool:
+def all_probed_since(model: Model, state: Assessment, moment: float) -> bool:
     """Return whether every member that serves has answered a probe after `moment`."""
     return all(model.member_view(name).latest_at > moment for name in state.agreeing)
 

@@ -13,7 +13,7 @@ change.  The proof must therefore hold both before and after the change.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Role, Step
@@ -84,6 +84,11 @@ def _voters_before_and_after(
     if change.kind is ChangeKind.PROMOTE:
         return (voting - subject, voting | subject)
     return (voting, voting - subject)
+
+
+def may_be_quorum(record: Record, names: Set[str]) -> bool:
+    """Return whether the members `names` are a quorum of any possible set of voters."""
+    return any(has_quorum(len(each & names), len(each)) for each in possible_voter_sets(record))
 
 
 def quorum_impossible(

@@ -19,7 +19,7 @@ from etcdmesos.cluster.queries.members import (
     statuses,
 )
 from etcdmesos.cluster.queries.memo import memoised
-from etcdmesos.cluster.queries.quorum import has_quorum, possible_voter_sets, quorum_impossible
+from etcdmesos.cluster.queries.quorum import may_be_quorum, possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member
@@ -78,15 +78,12 @@ def _mesos_reports_quorum(model: Model) -> bool:
     # Until a member has answered a probe, a starting task counts as healthy: it may already serve
     # while its TASK_RUNNING is in transit.  After a loss of quorum, only TASK_RUNNING counts.
     never_answered = not (model.record.cluster_id or model.record.quorum_lost_at)
-    is_healthy = task_may_be_healthy if never_answered else _task_healthy
+    is_healthy = task_may_be_healthy if never_answered else task_healthy
     unhealthy = frozenset(m.name for m in model.record.members if not is_healthy(model, m))
-    return any(
-        has_quorum(len(config - unhealthy), len(config))
-        for config in possible_voter_sets(model.record)
-    )
+    return not quorum_impossible(possible_voter_sets(model.record), unhealthy, frozenset())
 
 
-def _task_healthy(model: Model, member: Member) -> bool:
+def task_healthy(model: Model, member: Member) -> bool:
     """Return whether a task of `member` is running, and is not reported as unhealthy."""
     return any(
         status.state is TaskState.RUNNING and status.healthy is not False
@@ -104,7 +101,4 @@ def task_may_be_healthy(model: Model, member: Member) -> bool:
 def majority_reachable(model: Model) -> bool:
     """Return whether the executors of a quorum of voters accept commands."""
     reachable = {member.name for member in reachable_members(model)}
-    return any(
-        has_quorum(len(config & reachable), len(config))
-        for config in possible_voter_sets(model.record)
-    )
+    return may_be_quorum(model.record, reachable)

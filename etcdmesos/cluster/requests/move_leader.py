@@ -6,6 +6,7 @@ Its precondition is in `membership/leader_transfer.py`, because the planners als
 from __future__ import annotations
 
 from etcdmesos.cluster.membership.leader_transfer import (
+    all_probed_since,
     announce_transfer,
     best_successor,
     is_transferring,
@@ -53,7 +54,5 @@ def move_leader_result(
     if transferred_at is None or has_expired:
         still_leads = f"{leader} is still the leader: " if leader else ""
         return failed(f"{still_leads}etcd did not transfer leadership")
-    probed_since = all(
-        after.member_view(name).latest_at > transferred_at for name in state.agreeing
-    )
+    probed_since = all_probed_since(after, state, transferred_at)
     return succeeded(f"{leader} is now the leader") if leader and probed_since else None

@@ -48,6 +48,7 @@ from etcdmesos.cluster.queries.protections import effective_protections, reseed_
 from etcdmesos.cluster.queries.quorum import (
     Configuration,
     has_quorum,
+    may_be_quorum,
     may_still_serve,
     possible_voter_sets,
     quorum_impossible,
@@ -461,10 +462,7 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
     again if all these voters were already restarted during this outage.
     """
     intact = frozenset(m.name for m in voters(model.record) if _can_restart_intact(model, m))
-    are_a_quorum = any(
-        has_quorum(len(config & intact), len(config))
-        for config in possible_voter_sets(model.record)
-    )
+    are_a_quorum = may_be_quorum(model.record, intact)
     not_yet_restarted = any(
         model.member_view(name).intact_restart_seconds is None for name in intact
     )

@@ -18,10 +18,9 @@ from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.contenders import MasterElection
 from etcdmesos.local_mesos.control_server import ControlServer, requested_agent, seconds_field
 from etcdmesos.local_mesos.event_loop import event_loop
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.resources import format_duration
 from etcdmesos.local_mesos.options import PORTS_PER_AGENT, Options
-
-Json = dict[str, Any]
 
 _HTTP_TIMEOUT_SECONDS = 2.0
 

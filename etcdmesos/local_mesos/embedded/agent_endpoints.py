@@ -21,13 +21,12 @@ from etcdmesos.local_mesos.embedded.state_endpoint import (
 )
 from etcdmesos.local_mesos.model import resources
 from etcdmesos.local_mesos.model.agent import Agent
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.records import AGENT_CAPABILITIES, VERSION, VERSION_INFO
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.local_mesos.model.tasks import Executor
 from etcdmesos.local_mesos.options import agent_flags, short_attributes
 from etcdmesos.local_mesos.server import Endpoints, json_response, method_not_allowed, text_response
-
-Json = dict[str, Any]
 
 
 class AgentEndpoints:

@@ -30,7 +30,7 @@ from etcdmesos.local_mesos.fetching import (
     write_log,
 )
 from etcdmesos.local_mesos.model.executors import NEVER_STARTED
-from etcdmesos.local_mesos.model.process import AgentSettings, Stream
+from etcdmesos.local_mesos.model.process import AgentSettings, Json, Stream
 from etcdmesos.local_mesos.model.resources import TaggedKind, format_duration, volume_id_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Task
 
@@ -261,8 +261,6 @@ class Containerizer:
         role = str(kind.tags["role"]).replace("/", " ")
         return self.work_dir / "volumes/roles" / role / volume_id_of(kind)
 
-
-Json = dict[str, Any]
 
 _FETCH_ERRORS = (OSError, http.client.HTTPException, FetchError, ValueError)
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.control_server import ControlServer, Json, requested_agent, seconds_field
+from etcdmesos.local_mesos.control_server import ControlServer, requested_agent, seconds_field
 from etcdmesos.local_mesos.embedded.link import Direction
+from etcdmesos.local_mesos.model.process import Json
 
 if TYPE_CHECKING:
     from etcdmesos.local_mesos.embedded.daemons import Agent

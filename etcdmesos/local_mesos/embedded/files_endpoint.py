@@ -9,16 +9,14 @@ import pwd
 import stat
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
 
 from starlette.requests import Request
 from starlette.responses import FileResponse, Response
 
 from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.tasks import Executor
 from etcdmesos.local_mesos.server import Endpoints, json_response, not_found, text_response
-
-Json = dict[str, Any]
 
 _PAGE_BYTES = 16 * 4096
 

@@ -11,10 +11,9 @@ from starlette.responses import Response
 from etcdmesos.local_mesos import calls
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.model.master import Master
+from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.records import VERSION_INFO
 from etcdmesos.local_mesos.server import EventStream, method_not_allowed, text_response, to_json
-
-Json = dict[str, Any]
 
 
 class OperatorApi:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from etcdmesos.local_mesos.model import resources
-from etcdmesos.local_mesos.model.process import JsonView
+from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.local_mesos.model.records import (
     AGENT_CAPABILITIES,
     VERSION,
@@ -17,8 +15,6 @@ from etcdmesos.local_mesos.model.records import (
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.local_mesos.model.tasks import Task
 from etcdmesos.local_mesos.options import short_attributes
-
-Json = dict[str, Any]
 
 _COUNTED_STATES = (
     "TASK_STAGING",

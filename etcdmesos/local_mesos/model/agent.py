@@ -74,18 +74,18 @@ class Agent(Daemon):
 
     # Life cycle
 
-    def recover_and_register(self, delay: float = 0.0) -> None:
-        """Recover the checkpointed executors, then register after at least `delay` seconds."""
+    def recover_and_register(self) -> None:
+        """Recover the checkpointed executors, then register."""
         if self.disk.executors:
             self.recovering = True
             has_running_executors = self.executors.recover()
             timeout = self.settings.reregistration_timeout if has_running_executors else 0.0
-            self.dispatch_after(timeout, self._finish_recovery, delay)
+            self.dispatch_after(timeout, self._finish_recovery)
         else:
-            self.register(delay)
+            self.register()
 
-    def _finish_recovery(self, delay: float) -> None:
-        """End the agent's recovery, and register with the master after at least `delay` seconds.
+    def _finish_recovery(self) -> None:
+        """End the agent's recovery, and register with the master.
 
         Executors that resubscribed get their queued tasks.  The others are destroyed after
         registration.
@@ -96,7 +96,7 @@ class Agent(Daemon):
                 self._missing_executors.append(executor)
             elif executor.phase == "running":
                 self.executors.deliver_queued_tasks(executor)
-        self.register(delay)
+        self.register()
 
     def kill(self) -> None:
         """Act on SIGKILL: close all connections, but leave the containers running."""

@@ -20,8 +20,8 @@ from etcdmesos.local_mesos.model.messages import (
     UpdateFramework,
 )
 from etcdmesos.local_mesos.model.offers import Allocator
-from etcdmesos.local_mesos.model.operations import PublishOperatorEvent
-from etcdmesos.local_mesos.model.process import Clock, Daemon, Json, JsonView, Stream
+from etcdmesos.local_mesos.model.operations import CallHandler, PublishOperatorEvent
+from etcdmesos.local_mesos.model.process import Daemon, Json, JsonView, Stream
 from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords
 from etcdmesos.local_mesos.model.tasks import Task
 
@@ -192,21 +192,8 @@ def _id(body: JsonView, name: str) -> str:
     return str(body.get(name, {}).get("value", ""))
 
 
-class TaskCalls:
+class TaskCalls(CallHandler):
     """Handles the calls and messages about launched tasks and their executors."""
-
-    def __init__(
-        self,
-        clock: Clock,
-        records: MasterRecords,
-        allocator: Allocator,
-        publish: PublishOperatorEvent,
-    ) -> None:
-        """`records` is the master's state.  `publish` sends an operator API event."""
-        self._clock = clock
-        self._records = records
-        self._allocator = allocator
-        self._publish = publish
 
     # Messages from agents
 

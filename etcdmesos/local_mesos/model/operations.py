@@ -102,8 +102,8 @@ def _without_volume(item: JsonView) -> Json:
 PublishOperatorEvent = Callable[[str, Json], None]
 
 
-class AcceptHandler:
-    """Handles the ACCEPT calls of one master."""
+class CallHandler:
+    """The base of the classes that handle some of one master's calls."""
 
     def __init__(
         self,
@@ -117,6 +117,10 @@ class AcceptHandler:
         self._records = records
         self._allocator = allocator
         self._publish = publish
+
+
+class AcceptHandler(CallHandler):
+    """Handles the ACCEPT calls of one master."""
 
     def accept(self, framework: Framework, accept: JsonView) -> None:
         """Apply the call's operations to its offers, then release and filter unused resources."""

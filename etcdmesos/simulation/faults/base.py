@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, ClassVar
 
 from attrs import frozen
@@ -79,6 +79,33 @@ class NeedsThreeExecutors:
 
     def available(self, world: World) -> bool:
         return len(world.executors.running) > 2
+
+
+class NeedsServingEtcd:
+    """The fault is possible while an etcd serves clients."""
+
+    def available(self, world: World) -> bool:
+        return any(process.ready for process in world.etcd.processes)
+
+
+def cut_links(
+    world: World, links: Iterable[tuple[str, str]], *, one_way: bool = False
+) -> Callable[[], None]:
+    """Cut the network's `links`, and return the function that heals them."""
+    links = list(links)
+    for link in links:
+        world.network.cut(*link, one_way=one_way)
+
+    def heal() -> None:
+        for link in links:
+            world.network.heal(*link, one_way=one_way)
+
+    return heal
+
+
+def scheduler_agent_links(world: World) -> list[tuple[str, str]]:
+    """Return the links between all schedulers and all agents."""
+    return [(each.host.name, agent) for each in world.schedulers for agent in world.mesos.agents]
 
 
 # Helpers for faults that wait for a command to an executor.

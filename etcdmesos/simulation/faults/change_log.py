@@ -9,7 +9,13 @@ from attrs import frozen
 
 from etcdmesos.adapters.backups.target import TargetFailed
 from etcdmesos.backups.moment import Moment
-from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsServingEtcd,
+    chosen,
+    cut_links,
+    scheduler_agent_links,
+)
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.simulated.etcd.log import Kind
@@ -23,10 +29,6 @@ OPERATOR_DELAY_SECONDS = 15.0
 """Seconds until an operator has seen that all members are dead."""
 
 
-def _any_member_serves(world: World) -> bool:
-    return any(process.ready for process in world.etcd.processes)
-
-
 def _propose(world: World, pick: int, kind: Kind) -> None:
     """Propose a Raft entry through the serving member that the random `pick` selects."""
     member = chosen([process for process in world.etcd.processes if process.ready], pick)
@@ -34,41 +36,30 @@ def _propose(world: World, pick: int, kind: Kind) -> None:
 
 
 @frozen(kw_only=True)
-class HistoryCompacted(Fault):
+class HistoryCompacted(NeedsServingEtcd, Fault):
     """A client compacts etcd's history up to the newest revision.  With an odd `pick`, the
     schedulers are first cut off from all agents, so the change log falls behind."""
 
     group = GROUP
 
-    def available(self, world: World) -> bool:
-        return _any_member_serves(world)
-
     def inject(self, world: World) -> None:
         """Compact etcd's history; if `pick` is odd, first cut the schedulers off a while."""
-        schedulers = (
-            [scheduler.host.name for scheduler in world.schedulers] if self.pick % 2 else []
-        )
-        links = [(scheduler, agent) for scheduler in schedulers for agent in world.mesos.agents]
-        for link in links:
-            world.network.cut(*link)
+        links = scheduler_agent_links(world) if self.pick % 2 else []
+        heal = cut_links(world, links)
 
         def compact() -> None:
-            if _any_member_serves(world):
+            if self.available(world):
                 _propose(world, self.pick // 2, Kind.COMPACT)
-            for link in links:
-                world.network.heal(*link)
+            heal()
 
         world.undo_after(self.seconds if links else 0.0, compact)
 
 
 @frozen(kw_only=True)
-class PasswordChanged(Fault):
+class PasswordChanged(NeedsServingEtcd, Fault):
     """An etcd user's password changes.  A watch does not report that."""
 
     group = GROUP
-
-    def available(self, world: World) -> bool:
-        return _any_member_serves(world)
 
     def inject(self, world: World) -> None:
         """Commit a password change, which etcd's watches do not report."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from attrs import frozen
 
@@ -33,15 +33,25 @@ DRAIN_SECONDS = 0.5
 """This is too short to replace a member."""
 
 
+class _DeadEnd:
+    """The group and the condition that the faults of this module share."""
+
+    name: ClassVar[str]
+    group: ClassVar[str] = "dead_ends"
+
+    def available(self, world: World) -> bool:
+        """Return whether members of a cluster that has served run, and this has not hit it yet."""
+        is_first = self.name not in world.faults_injected
+        return is_first and has_served(world) and bool(world.executors.running)
+
+
 @frozen(kw_only=True)
-class ReseededMemberDies(Fault):
+class ReseededMemberDies(_DeadEnd, Fault):
     """The machines of all members but one lose power.  Just after the reseed, the new cluster's
     machine is destroyed.  The former members' machines return `seconds` later."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and len(hosts_with_executors(world)) > 1
+        return super().available(world) and len(hosts_with_executors(world)) > 1
 
     def inject(self, world: World) -> None:
         survivor = chosen(hosts_with_executors(world), self.pick)
@@ -59,14 +69,9 @@ class ReseededMemberDies(Fault):
 
 
 @frozen(kw_only=True)
-class DatabasesDamaged(Fault):
+class DatabasesDamaged(_DeadEnd, Fault):
     """The members' machines lose power, which damages all databases, or all but one with an odd
     `pick`.  The raft logs stay readable, but etcd panics at each start."""
-
-    group = "dead_ends"
-
-    def available(self, world: World) -> bool:
-        return _is_possible(self, world)
 
     def inject(self, world: World) -> None:
         victims = all_or_all_but_one(world, self.pick)
@@ -77,14 +82,9 @@ class DatabasesDamaged(Fault):
 
 
 @frozen(kw_only=True)
-class DataMovedAside(Fault):
+class DataMovedAside(_DeadEnd, Fault):
     """The databases are damaged as in `DatabasesDamaged`.  15 s after the boot, the operator moves
     the damaged directories away, while their executors wait to start etcd again."""
-
-    group = "dead_ends"
-
-    def available(self, world: World) -> bool:
-        return _is_possible(self, world)
 
     def inject(self, world: World) -> None:
         def move_aside() -> None:
@@ -99,15 +99,10 @@ class DataMovedAside(Fault):
 
 
 @frozen(kw_only=True)
-class AgentsGetNewIds(Fault):
+class AgentsGetNewIds(_DeadEnd, Fault):
     """All agents restart with new IDs, or only some members' agents with an odd `pick`.  Their
     executors keep running, but get no messages.  After 300 s plus `seconds`, Mesos deletes the old
     sandboxes, even if etcd still runs in them."""
-
-    group = "dead_ends"
-
-    def available(self, world: World) -> bool:
-        return _is_possible(self, world)
 
     def inject(self, world: World) -> None:
         members = hosts_with_executors(world)
@@ -120,15 +115,10 @@ class AgentsGetNewIds(Fault):
 
 
 @frozen(kw_only=True)
-class PortsTakenAfterPowerCut(Fault):
+class PortsTakenAfterPowerCut(_DeadEnd, Fault):
     """The members' machines lose power.  Another framework then takes the ports of all members, or
     of all but one with an odd `pick`, until an operator frees them.  It cannot take reserved ports.
     """
-
-    group = "dead_ends"
-
-    def available(self, world: World) -> bool:
-        return _is_possible(self, world)
 
     def inject(self, world: World) -> None:
         victims = all_or_all_but_one(world, self.pick)
@@ -142,14 +132,12 @@ class PortsTakenAfterPowerCut(Fault):
 
 
 @frozen(kw_only=True)
-class VolumesForgotten(Fault):
+class VolumesForgotten(_DeadEnd, Fault):
     """The members' machines lose power.  The operator deletes the `meta` folders of their agents,
     or of all but one with an odd `pick`.  Mesos forgets the volumes, but their folders stay."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and world.settings.volumes is not None
+        return super().available(world) and world.settings.volumes is not None
 
     def inject(self, world: World) -> None:
         victims = all_or_all_but_one(world, self.pick)
@@ -161,14 +149,12 @@ class VolumesForgotten(Fault):
 
 
 @frozen(kw_only=True)
-class FrameworkRemoved(Fault):
+class FrameworkRemoved(_DeadEnd, Fault):
     """No scheduler runs for `seconds`, which stands for the failover timeout.  Mesos then removes
     the framework and kills its tasks, but keeps its volumes."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and world.settings.volumes is not None
+        return super().available(world) and world.settings.volumes is not None
 
     def inject(self, world: World) -> None:
         record = world.ledger.saved_record
@@ -180,14 +166,12 @@ class FrameworkRemoved(Fault):
 
 
 @frozen(kw_only=True)
-class DrainedAgentsReboot(Fault):
+class DrainedAgentsReboot(_DeadEnd, Fault):
     """The operator drains the agents of all members, or of all but one with an odd `pick`, and
     reboots their machines.  The agents stay deactivated until an operator reactivates them."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and world.mesos.master.running
+        return super().available(world) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
         victims = all_or_all_but_one(world, self.pick)
@@ -197,14 +181,12 @@ class DrainedAgentsReboot(Fault):
 
 
 @frozen(kw_only=True)
-class RecordLostWithoutTarget(Fault):
+class RecordLostWithoutTarget(_DeadEnd, Fault):
     """The record and all members' disks are lost at once.  The backup target rejects requests
     for 200 s plus `seconds`, so only the master's completed tasks show that the cluster existed."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and bool(world.operator.restorable_backups())
+        return super().available(world) and bool(world.operator.restorable_backups())
 
     def inject(self, world: World) -> None:
         storage = world.storage
@@ -222,15 +204,13 @@ class RecordLostWithoutTarget(Fault):
 
 
 @frozen(kw_only=True)
-class RecordLostWithAgentGone(Fault):
+class RecordLostWithAgentGone(_DeadEnd, Fault):
     """All agents' machines lose power, the Mesos master fails over, and the record is lost.  The
     operator marks one agent as gone, which the master keeps listing as recovered.  The other
     machines return."""
 
-    group = "dead_ends"
-
     def available(self, world: World) -> bool:
-        return _is_possible(self, world) and world.mesos.master.running
+        return super().available(world) and world.mesos.master.running
 
     def inject(self, world: World) -> None:
         mesos = world.mesos
@@ -247,12 +227,6 @@ NEED_VOLUMES = (ReseededMemberDies, VolumesForgotten, FrameworkRemoved, RecordLo
 """The faults for which `swarm` gives a world volumes."""
 NEED_BACKUPS = (DatabasesDamaged, DataMovedAside, RecordLostWithoutTarget)
 """The faults for which `swarm` gives a world backups."""
-
-
-def _is_possible(fault: Fault, world: World) -> bool:
-    """Return whether members of a cluster that has served run, and `fault` has not hit it yet."""
-    is_first = fault.name not in world.faults_injected
-    return is_first and has_served(world) and bool(world.executors.running)
 
 
 def _reboot(world: World, hosts: Iterable[str], downtime: float) -> None:

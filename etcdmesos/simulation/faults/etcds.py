@@ -10,6 +10,7 @@ from etcdmesos.simulation.faults.base import (
     Fault,
     NeedsAgent,
     NeedsExecutor,
+    NeedsServingEtcd,
     NeedsThreeExecutors,
     chosen,
 )
@@ -110,11 +111,8 @@ class DiskStalls(Fault):
 
 
 @frozen(kw_only=True)
-class SpaceAlarm(Fault):
+class SpaceAlarm(NeedsServingEtcd, Fault):
     """etcd raises the NOSPACE alarm.  The operator disarms it after `seconds`."""
-
-    def available(self, world: World) -> bool:
-        return any(process.ready for process in world.etcd.processes)
 
     def inject(self, world: World) -> None:
         process = chosen([process for process in world.etcd.processes if process.ready], self.pick)

@@ -5,11 +5,19 @@ Faults during a reseed are in `recoveries`.
 
 from __future__ import annotations
 
+from itertools import product
 from typing import TYPE_CHECKING, TypeVar
 
 from attrs import frozen
 
-from etcdmesos.simulation.faults.base import Fault, NeedsAgent, NeedsThreeExecutors, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsAgent,
+    NeedsThreeExecutors,
+    chosen,
+    cut_links,
+    scheduler_agent_links,
+)
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHost
@@ -39,13 +47,10 @@ class MajorityKilled(NeedsThreeExecutors, Fault):
         lagging = chosen(running, self.pick)
         host = lagging.container.host.name
         agents = world.mesos.agents
-        links = [(host, other) for other in agents if other != host]
-        for link in links:
-            world.network.cut(*link)
+        heal = cut_links(world, [(host, other) for other in agents if other != host])
 
         def kill() -> None:
-            for link in links:
-                world.network.heal(*link)
+            heal()
             # Spare a follower, because a surviving leader would let the lagging member catch up.
             followers = [
                 executor
@@ -112,15 +117,7 @@ class MajorityCutOff(Fault):
         others = [endpoint for endpoint in network.endpoints if endpoint not in isolated]
         if clients_can_write:
             others.remove("client")
-        for host in isolated:
-            for other in others:
-                network.cut(host, other)
-
-        def undo() -> None:
-            for host in isolated:
-                for other in others:
-                    network.heal(host, other)
-
+        undo = cut_links(world, product(isolated, others))
         world.undo_after(long_outage_seconds(world, self.pick, self.seconds), undo)
 
 
@@ -187,19 +184,7 @@ class SchedulerSeesNobody(NeedsAgent, Fault):
 
     def inject(self, world: World) -> None:
         """Cut all schedulers off from all agents for a long time."""
-        network = world.network
-        links = [
-            (scheduler.host.name, agent)
-            for scheduler in world.schedulers
-            for agent in world.mesos.agents
-        ]
-        for link in links:
-            network.cut(*link)
-
-        def undo() -> None:
-            for link in links:
-                network.heal(*link)
-
+        undo = cut_links(world, scheduler_agent_links(world))
         world.undo_after(long_outage_seconds(world, self.pick, self.seconds), undo)
 
 

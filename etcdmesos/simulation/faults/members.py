@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.cluster.state.commands import AddLearner, PromoteLearner, RemoveMember
+from etcdmesos.simulation.accidents import disturb_messages
 from etcdmesos.simulation.engine.network import Exchange, Message, address_of
 from etcdmesos.simulation.faults.base import (
     Fault,
@@ -15,6 +16,7 @@ from etcdmesos.simulation.faults.base import (
     NeedsExecutor,
     NeedsScheduler,
     chosen,
+    cut_links,
 )
 from etcdmesos.statemachine.step import Command
 
@@ -157,11 +159,7 @@ class AnswersLost(Fault):
                 return None if random.random() < 0.1 else 0.0
             return 0.0
 
-        def undo() -> None:
-            world.network.fate = None
-
-        world.network.fate = fate
-        world.undo_after(self.seconds, undo)
+        disturb_messages(world, fate, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -185,11 +183,9 @@ class CutAtChange(NeedsScheduler, Fault):
 
     def _cut(self, world: World, agent: str) -> None:
         """Briefly cut the link between `agent` and the scheduler, usually only for responses."""
-        network = world.network
         scheduler = world.scheduler.host.name
         response_only = world.random.random() < 0.7
-        network.cut(agent, scheduler, one_way=response_only)
-        world.undo_after(CUT_SECONDS, lambda: network.heal(agent, scheduler, one_way=response_only))
+        world.undo_after(CUT_SECONDS, cut_links(world, [(agent, scheduler)], one_way=response_only))
 
 
 @frozen(kw_only=True)
@@ -327,12 +323,10 @@ class TwoFailDifferently(Fault):
         voters = _voters(world)
         unreachable = chosen(voters, self.pick)
         other = chosen([etcd for etcd in voters if etcd is not unreachable], self.pick // 7)
-        network = world.network
         agent = unreachable.host.name
         # Mesos needs five missed pings, and then the scheduler waits for -member-timeout.
         timeout_seconds = 5 * world.options.ping_timeout + world.settings.member_timeout
-        network.cut(agent, "master")
-        world.undo_after(timeout_seconds + 60.0, lambda: network.heal(agent, "master"))
+        world.undo_after(timeout_seconds + 60.0, cut_links(world, [(agent, "master")]))
 
         def freeze_other() -> None:
             if not world.healed:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from etcdmesos.simulation.accidents import disturb_messages
 from etcdmesos.simulation.engine.network import Message
-from etcdmesos.simulation.faults.base import Fault, NeedsAgent, chosen
+from etcdmesos.simulation.faults.base import Fault, NeedsAgent, chosen, cut_links
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -23,11 +24,8 @@ class WayCut(Fault):
 
     def inject(self, world: World) -> None:
         """Cut the link between two random machines; one time in three, in one direction only."""
-        network = world.network
-        a, b = _choose_pair(network.endpoints, self.pick)
-        one_way = self.pick % 3 == 0
-        network.cut(a, b, one_way=one_way)
-        world.undo_after(self.seconds, lambda: network.heal(a, b, one_way=one_way))
+        link = _choose_pair(world.network.endpoints, self.pick)
+        world.undo_after(self.seconds, cut_links(world, [link], one_way=self.pick % 3 == 0))
 
 
 @frozen(kw_only=True)
@@ -121,11 +119,7 @@ class MessagesLost(Fault):
                 return None
             return random.uniform(0.0, 3.0) if drawn < 0.1 else 0.0
 
-        def undo() -> None:
-            world.network.fate = None
-
-        world.network.fate = fate
-        world.undo_after(self.seconds, undo)
+        disturb_messages(world, fate, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -162,10 +156,8 @@ def _choose_pair(endpoints: Sequence[str], pick: int) -> tuple[str, str]:
 
 def _cut_from_master(world: World, pick: int, seconds: float) -> None:
     """Cut the agent that the random `pick` selects off from the master for `seconds`."""
-    network = world.network
     agent = chosen(world.mesos.agents, pick)
-    network.cut(agent, "master")
-    world.undo_after(seconds, lambda: network.heal(agent, "master"))
+    world.undo_after(seconds, cut_links(world, [(agent, "master")]))
 
 
 def _reconnect(world: World, *groups: tuple[str, ...]) -> None:

@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
-from etcdmesos.simulation.faults.base import Fault, NeedsExecutor, NeedsScheduler, chosen
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsExecutor,
+    NeedsScheduler,
+    NeedsServingEtcd,
+    chosen,
+)
 from etcdmesos.simulation.faults.masters import (
     cancel_maintenance,
     schedule_maintenance,
@@ -190,14 +196,11 @@ AUTH_DURATION_FACTOR = 10.0
 
 
 @frozen(kw_only=True)
-class UsersSwitched(Fault):
+class UsersSwitched(NeedsServingEtcd, Fault):
     """The operator enables etcd's authentication, or disables it if it is enabled.  If the
     scheduler has no etcd user, the operator disables it after 10 times `seconds`."""
 
     group = "users"
-
-    def available(self, world: World) -> bool:
-        return any(process.ready for process in world.etcd.processes)
 
     def inject(self, world: World) -> None:
         """Toggle etcd's authentication.  Disable it later if the scheduler has no etcd user."""

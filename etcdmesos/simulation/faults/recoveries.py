@@ -14,7 +14,9 @@ from etcdmesos.simulation.faults.base import (
     Fault,
     cause_failure,
     chosen,
+    cut_links,
     on_executor_command,
+    scheduler_agent_links,
 )
 from etcdmesos.simulation.faults.majorities import (
     choose_majority,
@@ -61,13 +63,7 @@ class HitAtOrder(Fault):
         delay = self.pick // 5 % 8 / 10
         failure = FAILURES[self.pick // 40 % len(FAILURES)]
         kill_majority(world, self.pick, 0.0, leave=2)
-
-        def schedule_failure(command: orders.Order) -> None:
-            world.clock.call_after(
-                delay, cause_failure, world, failure, command.task_id, self.seconds
-            )
-
-        on_executor_command(world, kind, schedule_failure)
+        _fail_after_command(world, kind, delay, failure, self.seconds)
 
 
 @frozen(kw_only=True)
@@ -89,13 +85,7 @@ class OldQuorumReturns(Fault):
         links = [(host, other) for host in isolated for other in others]
         if from_each_other:
             links += [(a, b) for a in isolated for b in isolated if a < b]
-        for link in links:
-            network.cut(*link)
-
-        def undo() -> None:
-            for link in links:
-                network.heal(*link)
-
+        undo = cut_links(world, links)
         # The random `pick` selects a delay below 2 s, and any command but the last (Release).
         delay = self.pick // 8 % 20 / 10
         kind = RESEED_COMMANDS[self.pick // 2 % 4]
@@ -274,23 +264,12 @@ class TargetFailsRestore(Fault):
         self._cut(world, [(scheduler.host.name, BACKUP_ENDPOINT) for scheduler in world.schedulers])
 
     def _cut_agents(self, world: World) -> None:
-        schedulers = [scheduler.host.name for scheduler in world.schedulers]
-        self._cut(
-            world, [(scheduler, agent) for scheduler in schedulers for agent in world.mesos.agents]
-        )
+        self._cut(world, scheduler_agent_links(world))
 
     def _cut(self, world: World, links: list[tuple[str, str]]) -> None:
         """Cut `links` for twice `seconds`, unless the run has stopped injecting faults."""
-        if world.healed:
-            return
-        for link in links:
-            world.network.cut(*link)
-
-        def undo() -> None:
-            for link in links:
-                world.network.heal(*link)
-
-        world.undo_after(self.seconds * 2, undo)
+        if not world.healed:
+            world.undo_after(self.seconds * 2, cut_links(world, links))
 
 
 @frozen(kw_only=True)
@@ -350,17 +329,22 @@ class OperatorSetsBack(Fault):
         kind = _ROLLBACK_COMMANDS[self.pick // 8 % len(_ROLLBACK_COMMANDS)]
         failure = FAILURES[self.pick // 32 % len(FAILURES)]
         delay = self.pick // 192 % 8 / 10
-
-        def schedule_failure(command: orders.Order) -> None:
-            world.clock.call_after(
-                delay, cause_failure, world, failure, command.task_id, self.seconds
-            )
-
         if kind is not None:
-            on_executor_command(world, kind, schedule_failure)
+            _fail_after_command(world, kind, delay, failure, self.seconds)
 
 
 _ROLLBACK_COMMANDS = (None, orders.Hold, orders.FetchBackup, orders.Seed)
+
+
+def _fail_after_command(
+    world: World, kind: type[orders.Order], delay: float, failure: str, seconds: float
+) -> None:
+    """Call `cause_failure` `delay` seconds after the next executor command of this kind."""
+
+    def schedule_failure(command: orders.Order) -> None:
+        world.clock.call_after(delay, cause_failure, world, failure, command.task_id, seconds)
+
+    on_executor_command(world, kind, schedule_failure)
 
 
 def kill_all_containers(world: World, within: float) -> None:
@@ -443,18 +427,11 @@ class TargetOutOfReach(Fault):
 
     def inject(self, world: World) -> None:
         """Cut the backup storage off from the schedulers, the agents or both for a while."""
-        network = world.network
         schedulers = tuple(scheduler.host.name for scheduler in world.schedulers)
         choices = (schedulers, world.mesos.agents, (*schedulers, *world.mesos.agents))
         isolated = choices[self.pick % len(choices)]
-        for endpoint in isolated:
-            network.cut(endpoint, BACKUP_ENDPOINT)
-
-        def undo() -> None:
-            for endpoint in isolated:
-                network.heal(endpoint, BACKUP_ENDPOINT)
-
-        world.undo_after(self.seconds * 4, undo)
+        links = [(endpoint, BACKUP_ENDPOINT) for endpoint in isolated]
+        world.undo_after(self.seconds * 4, cut_links(world, links))
 
 
 @frozen(kw_only=True)
@@ -478,11 +455,6 @@ class HitDuringBackup(Fault):
         delay = max_delay * sixteenths / 16
         failure = _BACKUP_FAILURES[rest % len(_BACKUP_FAILURES)]
 
-        def schedule_failure(backup: orders.Order) -> None:
-            world.clock.call_after(
-                delay, cause_failure, world, failure, backup.task_id, self.seconds
-            )
-
         def kill_at_verification(command: Command) -> bool:
             """Kill the scheduler soon after `VerifyBackup`.  Return True to stop watching."""
             if world.healed:  # the run's period of faults is over
@@ -495,7 +467,7 @@ class HitDuringBackup(Fault):
         if during_verification:
             world.scheduler.watch(kill_at_verification)
         else:
-            on_executor_command(world, orders.Backup, schedule_failure)
+            _fail_after_command(world, orders.Backup, delay, failure, self.seconds)
 
 
 @frozen(kw_only=True)

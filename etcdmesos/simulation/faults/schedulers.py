@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.commands import (
     PromoteLearner,
     RemoveMember,
 )
-from etcdmesos.simulation.faults.base import Fault, NeedsScheduler
+from etcdmesos.simulation.faults.base import Fault, NeedsScheduler, cut_links
 from etcdmesos.simulation.simulated.mesos.master import MASTER as MASTER_ADDRESS
 from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
 from etcdmesos.statemachine.step import Command
@@ -146,9 +146,7 @@ class SchedulerStoodStill(Fault):
 
     def inject(self, world: World) -> None:
         """Freeze the scheduler for over a minute, so that a standby can take over."""
-        scheduler = world.scheduler
-        scheduler.pause()
-        world.undo_after(60.0 + self.seconds, scheduler.resume)
+        SchedulerPaused(seconds=60.0 + self.seconds).inject(world)
 
 
 @frozen(kw_only=True)
@@ -254,10 +252,8 @@ class TakeoverContested(Fault):
 
 
 def _cut_scheduler_from(world: World, endpoint: str, one_way: bool, seconds: float) -> None:
-    network = world.network
-    host = world.scheduler.host.name
-    network.cut(host, endpoint, one_way=one_way)
-    world.undo_after(seconds, lambda: network.heal(host, endpoint, one_way=one_way))
+    link = world.scheduler.host.name, endpoint
+    world.undo_after(seconds, cut_links(world, [link], one_way=one_way))
 
 
 # Faults of ZooKeeper.

@@ -523,11 +523,7 @@ def _learn_from_record(knowledge: SchedulerKnowledge, loaded: Record | None) -> 
 
 def dead_members(knowledge: SchedulerKnowledge, record: Record) -> set[str]:
     """Return the members whose tasks were all reported dead."""
-    return {
-        m.name
-        for m in record.members
-        if m.tasks and {task.id for task in m.tasks} <= knowledge.reported_dead
-    }
+    return _stopped_members(record, knowledge.reported_dead)
 
 
 def readdressed_members(record: Record) -> set[str]:

@@ -10,7 +10,7 @@ from etcdmesos.executor.events import EtcdExited
 from etcdmesos.executor.model import Context, Process, StatusContent
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import executor_with, planted
+from etcdmesos.simulation.planted.registry import change_commands, executor_with, planted
 from etcdmesos.simulation.simulated.executor.host import AskPeers
 from etcdmesos.statemachine.step import CommandDone, CommandFailed
 
@@ -68,19 +68,12 @@ def starts_again_without_its_data() -> Cores:
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_start"](context)
         run = result.model.etcd.run
-        commands = tuple(
-            evolve(
-                command,
-                arguments=tuple(
-                    _with_new_data_directory(argument, run) for argument in command.arguments
-                ),
-                needs_data=False,
-            )
-            if isinstance(command, StartEtcd) and run > 1
-            else command
-            for command in result.commands
-        )
-        return evolve(result, commands=commands)
+
+        def change(start: StartEtcd) -> StartEtcd:
+            arguments = tuple(_with_new_data_directory(each, run) for each in start.arguments)
+            return evolve(start, arguments=arguments, needs_data=False)
+
+        return change_commands(result, StartEtcd, change) if run > 1 else result
 
     return executor_with(actions={"plan_start": plan})
 
@@ -96,11 +89,7 @@ def begins_without_the_data_that_is_there() -> Cores:
 
     def plan(context: Context) -> Context:
         result = ACTIONS["plan_preparation"](context)
-        commands = tuple(
-            evolve(command, own_data=None) if isinstance(command, Prepare) else command
-            for command in result.commands
-        )
-        return evolve(result, commands=commands)
+        return change_commands(result, Prepare, lambda command: evolve(command, own_data=None))
 
     def prepared(context: Context) -> Context:
         return ACTIONS["handle_etcd_prepared"](context).update(had_data=False)

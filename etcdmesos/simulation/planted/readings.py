@@ -19,6 +19,7 @@ from etcdmesos.simulation.engine.network import CallFailure
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import (
     ClusterStep,
+    change_commands,
     planted,
     scheduler_with,
     with_changed_result,
@@ -102,20 +103,12 @@ def acknowledges_before_taking_in() -> Cores:
 def never_acknowledges_an_end() -> Cores:
     """Plant a bug: the scheduler never acknowledges a terminal status update."""
 
-    def handle(context: Context) -> Context:
+    def falsify(context: Context, result: Context) -> Context:
         event = context.event
         assert isinstance(event, e.TaskUpdated)
-        result = ACTIONS["handle_task_updated"](context)
-        if not event.status.dead:
-            return result
-        return evolve(
-            result,
-            commands=tuple(
-                command for command in result.commands if not isinstance(command, Acknowledge)
-            ),
-        )
+        return change_commands(result, Acknowledge, lambda _: None) if event.status.dead else result
 
-    return scheduler_with(actions={"handle_task_updated": handle})
+    return with_changed_result("handle_task_updated", falsify)
 
 
 @planted("strays_are_ended", "no_stray_survives")
@@ -173,10 +166,9 @@ def a_quorum_is_healthy() -> Cores:
 def a_leader_is_progress() -> Cores:
     """Plant a bug: a reported leader counts as proof of Raft progress, instead of a test write."""
 
-    def handle(context: Context) -> Context:
+    def falsify(context: Context, result: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        result = ACTIONS["handle_member_probed"](context)
         if not event.health.leader:
             return result
         return result.update(
@@ -185,7 +177,7 @@ def a_leader_is_progress() -> Cores:
             )
         )
 
-    return scheduler_with(actions={"handle_member_probed": handle})
+    return with_changed_result("handle_member_probed", falsify)
 
 
 @planted("serving_is_seen", "healthy_is_seen")
@@ -193,17 +185,16 @@ def one_answers_for_all() -> Cores:
     """Plant a bug: one member's good probe counts for all members, as in the original
     etcd-mesos."""
 
-    def handle(context: Context) -> Context:
+    def falsify(context: Context, result: Context) -> Context:
         event = context.event
         assert isinstance(event, e.MemberProbed)
-        result = ACTIONS["handle_member_probed"](context)
         if not event.health.is_serving_voter:
             return result
         probed_view = result.model.member_view(event.member)
         views = {member.name: probed_view for member in result.model.record.members}
         return result.update(member_views={**result.model.member_views, **views})
 
-    return scheduler_with(actions={"handle_member_probed": handle})
+    return with_changed_result("handle_member_probed", falsify)
 
 
 @planted("healthy_is_seen", "serving_is_seen", "it_ends_well", "the_headline_is_true")

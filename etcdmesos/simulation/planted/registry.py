@@ -26,6 +26,7 @@ from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Command, Event, Step
 
 C = TypeVar("C", bound=Command)
+X = TypeVar("X", Context, ExecutorDraft)
 Action = Callable[[Context], Context]
 Condition = Callable[[Context], bool]
 ExecutorAction = Callable[[ExecutorDraft], ExecutorDraft]
@@ -102,7 +103,18 @@ def with_changed_result(action: str, falsify: Callable[[Context, Context], Conte
     return scheduler_with(actions={action: lambda context: falsify(context, real(context))})
 
 
-def change_commands(context: Context, kind: type[C], change: Callable[[C], C | None]) -> Context:
+def with_unchanged_history(action: str, field: str) -> Cores:
+    """Return the real controllers, in which `action` adds nothing to this field of the record."""
+
+    def falsify(context: Context, result: Context) -> Context:
+        history = getattr(context.model.record, field)
+        unchanged = getattr(result.model.record, field) == history
+        return result if unchanged else result.update_record(**{field: history})
+
+    return with_changed_result(action, falsify)
+
+
+def change_commands(context: X, kind: type[C], change: Callable[[C], C | None]) -> X:
     """Apply `change` to each of the step's commands of this kind.  None drops the command."""
     commands = (change(c) if isinstance(c, kind) else c for c in context.commands)
     return evolve(context, commands=tuple(filter(None, commands)))

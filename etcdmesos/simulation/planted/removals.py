@@ -346,11 +346,7 @@ def takes_the_volume_that_is_there() -> Cores:
     def plan(context: Context) -> Context:
         offers = context.model.offers
         result = ACTIONS["plan_membership"](context)
-        commands = tuple(
-            _with_offered_volume(command, offers) if isinstance(command, Launch) else command
-            for command in result.commands
-        )
-        return evolve(result, commands=commands)
+        return change_commands(result, Launch, lambda launch: _with_offered_volume(launch, offers))
 
     never_destroy = Wait(Reason(Code.NOT_DECIDED))
     return with_safety_rules({DestroyVolume: lambda *_: never_destroy}, plan_membership=plan)

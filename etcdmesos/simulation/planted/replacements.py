@@ -28,6 +28,7 @@ from etcdmesos.mesos.tasks import ALIVE, REFUSED
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.planted.registry import (
     ClusterStep,
+    change_commands,
     planted,
     scheduler_with,
     with_changed_result,
@@ -248,16 +249,12 @@ def _with_learner_renamed(result: Context, fresh_name: str, name: str) -> Contex
         for member in record.members
     )
     change = record.change and evolve(record.change, member=name)
-    commands = tuple(
-        evolve(command, member=name) if isinstance(command, AddLearner) else command
-        for command in result.commands
-    )
     placements = {
         name if key == fresh_name else key: placement
         for key, placement in result.model.placements.items()
     }
     renamed = result.update_record(members=members, change=change).update(placements=placements)
-    return evolve(renamed, commands=commands)
+    return change_commands(renamed, AddLearner, lambda command: evolve(command, member=name))
 
 
 @planted("changes_are_on_record")

@@ -25,11 +25,13 @@ from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import (
     Action,
+    change_commands,
     executor_with,
     planted,
     scheduler_with,
     with_changed_result,
     with_patched_module,
+    with_unchanged_history,
 )
 from etcdmesos.statemachine.step import Command, Event, Step
 
@@ -139,16 +141,15 @@ def reseeds_unasked() -> Cores:
 def the_clock_survives_progress() -> Cores:
     """Plant a bug: the reseed timeout keeps running when quorum returns, instead of being reset."""
 
-    def watch(context: Context) -> Context:
+    def falsify(context: Context, result: Context) -> Context:
         old_watch = context.model.quorum_watch
-        result = ACTIONS["watch_quorum"](context)
         if old_watch is None:
             return result
         new_watch = result.model.quorum_watch
         seen_at = new_watch.seen_at if new_watch is not None else context.now
         return result.update(quorum_watch=evolve(old_watch, seen_at=seen_at))
 
-    return scheduler_with(actions={"watch_quorum": watch})
+    return with_changed_result("watch_quorum", falsify)
 
 
 @planted("reseeds_only_when_quorum_is_gone")
@@ -273,11 +274,9 @@ def holds_while_it_measures() -> Cores:
             or _stage(result) is not ReseedStage.MEASURING
         ):
             return result
-        return evolve(result, commands=tuple(map(_as_hold, result.commands)))
+        return change_commands(result, SendMessage, _as_hold)
 
-    def _as_hold(command: Command) -> Command:
-        if not isinstance(command, SendMessage):
-            return command
+    def _as_hold(command: SendMessage) -> SendMessage:
         decoded = orders.decode(command.data)
         if not isinstance(decoded, orders.TakeSnapshot):
             return command
@@ -407,16 +406,7 @@ def announces_before_it_is_verified() -> Cores:
 @planted("reseeds_are_told")
 def does_not_tell_of_it() -> Cores:
     """Plant a bug: a reseed and its possibly lost writes are left out of the record's history."""
-
-    def change(before: Context, result: Context) -> Context:
-        history = before.model.record.reseeds
-        return (
-            result
-            if result.model.record.reseeds == history
-            else result.update_record(reseeds=history)
-        )
-
-    return with_changed_result("plan_reseed", change)
+    return with_unchanged_history("plan_reseed", "reseeds")
 
 
 # Executors

@@ -31,6 +31,7 @@ from etcdmesos.simulation.planted.registry import (
     scheduler_with,
     with_changed_result,
     with_membership_planner,
+    with_unchanged_history,
 )
 
 
@@ -233,16 +234,7 @@ def does_not_raise_revisions() -> Cores:
 @planted("restores_are_told")
 def does_not_tell_what_is_missing() -> Cores:
     """Plant a bug: a restore and its possibly lost writes are left out of the record's history."""
-
-    def change(before: Context, result: Context) -> Context:
-        history = before.model.record.restores
-        return (
-            result
-            if result.model.record.restores == history
-            else result.update_record(restores=history)
-        )
-
-    return _with_changed_record("plan_restore", change)
+    return with_unchanged_history("plan_restore", "restores")
 
 
 @planted("failed_restores_change_nothing")
@@ -393,12 +385,11 @@ def heals_after_a_good_backup() -> Cores:
 def gives_backups_up() -> Cores:
     """Plant a bug: a failed backup is retried after more than a week instead of soon."""
 
-    def plan(context: Context) -> Context:
+    def falsify(context: Context, result: Context) -> Context:
         earlier_failures = context.model.backups.failures
-        result = ACTIONS["plan_backups"](context)
         view = result.model.backups
         if view.failures <= earlier_failures or view.run is not None:
             return result
         return result.update(backups=evolve(view, due_at=context.now + LONG_TIME_SECONDS))
 
-    return scheduler_with(actions={"plan_backups": plan})
+    return with_changed_result("plan_backups", falsify)

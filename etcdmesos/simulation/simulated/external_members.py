@@ -71,11 +71,6 @@ class ExternalMembers:
                 )
             )
 
-    @property
-    def client_urls(self) -> tuple[str, ...]:
-        """Return the client URLs of all external members."""
-        return tuple(member.options.client_url for member in self._members.values())
-
     def has_host(self, host: str) -> bool:
         """Return whether `host` is the machine of an external member."""
         return host in self._members
