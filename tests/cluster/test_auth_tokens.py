@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state.events import MemberProbed
+from etcdmesos.cluster.state.record import ChangeKind
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.etcd.seed_index import highest_possible_start, seed_index
@@ -77,8 +78,9 @@ def test_a_learner_is_promoted_only_after_it_has_caught_up(
         learner = name == "etcd-4"
         health = make.health(name, commit_index=index, applied_index=index, learner=learner)
         stage.feed(MemberProbed(member=name, health=health))
-    # The only membership change that can be pending here is the promotion of etcd-4.
-    assert (stage.model.record.change is not None) is promoted
+    change = stage.model.record.change
+    pending = change and (change.kind, change.member)
+    assert pending == ((ChangeKind.PROMOTE, "etcd-4") if promoted else None)
 
 
 @pytest.mark.parametrize(

@@ -113,12 +113,16 @@ def test_a_reseed_keeps_the_keys_and_the_users(tmp_path: Path) -> None:
     with cluster_with_short_timeouts(tmp_path, VERSIONS[-1], user_flag(tmp_path, ROOT)) as cluster:
         cluster.etcdctl("put", "key", "kept", user="")
         cluster.enable_users(ROOT)
+        cluster.etcdctl("user", "add", "guest:secret")
         cluster.back_up()
         destroy_members(tmp_path, "etcd-1", "etcd-2")
         until(lambda: cluster.stats()["cluster_reseeds"] == 1, "the cluster is reseeded")
         until(lambda: cluster.stats()["phase"] == "healthy", "the cluster is healthy again")
-        # This read logs in as root.
         assert cluster.value("key") == "kept"
+        assert cluster.etcdctl("user", "list").split() == ["guest", "root"]
+        # etcdctl ignores a login if authentication is off, so only a denial shows that it is on.
+        with pytest.raises(pytest.fail.Exception, match="permission denied"):
+            cluster.etcdctl("get", "key", user="guest:secret")
 
 
 @pytest.mark.long

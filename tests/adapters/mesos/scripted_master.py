@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import select
 import socket
 import threading
 from collections.abc import Callable, Mapping
@@ -71,6 +72,14 @@ class Peer:
     def subscribed(self, heartbeat_seconds: float = 60.0) -> None:
         self.begin_stream()
         self.event(subscribed_event(heartbeat_seconds))
+
+    def is_closed(self) -> bool:
+        """Return whether the client has closed the connection, even if `hold` has yet to notice."""
+        try:
+            # The client sends nothing after its request, so only the end can be read.
+            return bool(select.select([self._connection], [], [], 0)[0])
+        except (OSError, ValueError):  # its script has ended, and closed this side too
+            return True
 
     def hold(self) -> None:
         """Keep the connection open until the other side closes it or the test ends."""

@@ -502,12 +502,17 @@ def test_an_exception_in_master_detection_fails_the_subscribe_but_not_the_adapte
 def test_subscribing_again_closes_the_old_subscription_first(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """The old subscription's Disconnected comes before the new Subscribed; each exactly once."""
-    ended: list[str] = []
+    """The old connection is closed when the new SUBSCRIBE arrives.
+
+    Its Disconnected comes before the new Subscribed; each exactly once.
+    """
+    peers: list[Peer] = []
+    earlier_were_closed: list[bool] = []
 
     def script(peer: Peer) -> None:
+        earlier_were_closed.extend(earlier.is_closed() for earlier in peers)
+        peers.append(peer)
         subscribe_and_hold(peer)
-        ended.append("old" if len(master.requests) == 1 else "not closed before the next came")
 
     master.on_subscribe = script
     scheduler = new_scheduler(master.address)
@@ -517,7 +522,7 @@ def test_subscribing_again_closes_the_old_subscription_first(
     assert "in favour of a new subscription" in posted.next(Disconnected).reason
     posted.next(Subscribed)
     posted.assert_no_more_events()
-    assert len(ended) == 1
+    assert earlier_were_closed == [True]
 
 
 def test_a_queued_call_fails_if_its_subscription_is_replaced(

@@ -51,14 +51,13 @@ def test_a_new_single_member_cluster_serves_reads_and_writes(cluster: Cluster) -
 def test_a_killed_leader_is_replaced_and_catches_up_after_a_restart(cluster: Cluster) -> None:
     bootstrap(cluster, 3)
     old = leader_of(cluster, range(3))
-    term = health(cluster, old).term
+    before = health(cluster, old)
     assert cluster.put(old, "a") == 2  # `put` and `get` return the key's revision
     cluster.kill(old)
     others = [number for number in range(3) if number != old]
-    gone = health(cluster, others[0]).leader  # the dead leader, until an election
-    until(cluster, lambda: health(cluster, others[0]).leader not in ("", gone))
+    until(cluster, lambda: health(cluster, others[0]).leader not in ("", before.member_id))
     revision = put_until_acknowledged(cluster, others[0], "b")
-    assert health(cluster, others[0]).term > term
+    assert health(cluster, others[0]).term > before.term
     assert failure_of(cluster.status(old))[0] is Outcome.UNREACHABLE
     cluster.start(old, range(3))
     until(cluster, lambda: serves(cluster, old))
