@@ -76,6 +76,7 @@ class MasterState:
     outstanding_agents: int
     """The number of agents that the master recovered from its registry, and that have neither
     registered again nor been marked unreachable."""
+    unreachable_agents: int
     frameworks: tuple[ListedFramework, ...]
     """The frameworks that have the requested name and have not completed."""
     withheld: Mapping[str, str] = {}
@@ -181,6 +182,7 @@ class StateParser:
         self._elected_at = math.inf
         self._reregister_seconds = _DEFAULT_REREGISTER_SECONDS
         self._recovered_agent_count = 0
+        self._unreachable_agent_count = 0
         self._frameworks: dict[int, _FrameworkBuilder] = {}
 
     def feed(self, data: bytes) -> None:
@@ -196,6 +198,7 @@ class StateParser:
         return MasterState(
             registered_agents=frozenset(self._registered_agent_ids),
             outstanding_agents=self._recovered_agent_count,
+            unreachable_agents=self._unreachable_agent_count,
             frameworks=tuple(
                 framework.build()
                 for framework in self._frameworks.values()
@@ -239,6 +242,8 @@ class StateParser:
                 self._reregister_seconds = _parse_duration(value)
             case ("recovered_slaves", _):
                 self._recovered_agent_count += 1
+            case ("unreachable_slaves",):
+                self._unreachable_agent_count = int(value)
             case ("frameworks", int(number), *rest):
                 self._add_to_framework(number, tuple(rest), value)
 

@@ -188,6 +188,7 @@ def master_state(
     return MasterState(
         registered_agents=frozenset(),
         outstanding_agents=outstanding,
+        unreachable_agents=0,
         frameworks=tuple(
             ListedFramework(
                 id=framework,

@@ -44,7 +44,7 @@ def framework(name: str = "etcd-c", **changes: Any) -> dict[str, Any]:
     return {"id": f"id of {name}", "name": name, "active": True, "connected": True, **changes}
 
 
-def test_agents_are_counted_as_registered_or_outstanding() -> None:
+def test_agents_are_counted_as_registered_outstanding_or_unreachable() -> None:
     """An inactive agent counts as registered only if an operator has deactivated it.
 
     The outstanding agents are the recovered ones, which have not registered again yet.
@@ -55,12 +55,13 @@ def test_agents_are_counted_as_registered_or_outstanding() -> None:
         {
             "slaves": [{"id": "S0"}, disconnected, {"id": "S2", "active": True}, drained],
             "recovered_slaves": [{"id": "S3"}, {"id": "S4"}],
+            "unreachable_slaves": 3,
             "frameworks": [],
         },
         "etcd-c",
     )
     assert state.registered_agents == {"S0", "S2", "S5"}
-    assert state.outstanding_agents == 2
+    assert (state.outstanding_agents, state.unreachable_agents) == (2, 3)
 
 
 @pytest.mark.parametrize(

@@ -210,6 +210,7 @@ def does_not_look_around() -> Cores:
             state = MasterState(
                 registered_agents=frozenset(),
                 outstanding_agents=0,
+                unreachable_agents=0,
                 frameworks=(own_framework,),
             )
             context = context.update(mesos=evolve(mesos, master_state=state))

@@ -377,7 +377,8 @@ def test_a_task_on_a_lost_agent_is_unreachable_until_the_agent_reregisters(
     assert (lost.uuid, lost.message) == ("", "health check timed out")
     assert session.wait_for_event(AgentLost).agent_id == offer.agent_id
     master_state = read_state(session)
-    assert master_state.registered_agents == frozenset()
+    # No agent is registered, and one is unreachable.
+    assert (master_state.registered_agents, master_state.unreachable_agents) == (frozenset(), 1)
     # The answer is UNREACHABLE with the agent's ID, and UNKNOWN without it.
     session.submit_and_wait(Reconcile(tasks=(("t", offer.agent_id), ("t", ""))))
     session.wait_for_status("t", TaskState.UNREACHABLE, RECONCILIATION)

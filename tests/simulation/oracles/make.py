@@ -33,6 +33,7 @@ OWN_FRAMEWORK = ListedFramework(
 STATE_WITHOUT_TASKS = MasterState(
     registered_agents=frozenset(),
     outstanding_agents=0,
+    unreachable_agents=0,
     frameworks=(OWN_FRAMEWORK,),
 )
 

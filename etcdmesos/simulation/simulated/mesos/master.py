@@ -216,6 +216,7 @@ class Master(master.Master):
             return MasterState(
                 registered_agents=frozenset(),
                 outstanding_agents=0,
+                unreachable_agents=0,
                 frameworks=(),
             )
         # /state does not show whether a deactivated agent is connected.
@@ -225,6 +226,7 @@ class Master(master.Master):
                 a.id for a in master_records.agents.values() if a.connected or a.id in deactivated
             ),
             outstanding_agents=len(master_records.recovered),
+            unreachable_agents=len(master_records.registry.unreachable),
             frameworks=tuple(
                 self._to_listed_framework(framework)
                 for framework in master_records.frameworks.values()
