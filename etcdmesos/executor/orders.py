@@ -13,7 +13,7 @@ from etcdmesos.executor.backups import handle_backup_command
 from etcdmesos.executor.certificates import handle_describe_certificates, handle_new_certificate
 from etcdmesos.executor.commands import SearchLog, SendMessage
 from etcdmesos.executor.events import LogSearched, MessageReceived
-from etcdmesos.executor.holding import handle_discard
+from etcdmesos.executor.holding import handle_discard, original_data_path
 from etcdmesos.executor.model import NOT_SEEDED, Context, Held, LogEnd, Model, Process, Reseed
 from etcdmesos.protocol.orders import (
     Backup,
@@ -313,6 +313,9 @@ def _handle_seed(context: Context, command: Seed) -> Context:
         return fail_command(context, Seed, "not held")
     if reseed.original is not None:
         return fail_command(context, Seed, "an earlier seed is being undone")
+    if (path := original_data_path(model, command.generation)) in reseed.kept:
+        # A lost record has used this generation.  An undo would bring that older data back.
+        return fail_command(context, Seed, f"{path} already exists")
     if reseed.making_snapshot:
         return fail_command(context, Seed, "a new snapshot is being made from a copy")
     if reseed.find_snapshot(command.snapshot_sha256) is None:

@@ -31,6 +31,7 @@ from etcdmesos.executor.events import (
 from etcdmesos.executor.model import ExecutorRecord, Model
 from etcdmesos.executor.settings import PROBE_INTERVAL, Settings
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, VolumeContent, generation_of
+from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.simulation.engine.core_host import CoreHost
 from etcdmesos.simulation.engine.hosts import Disk, Host
 from etcdmesos.simulation.simulated.backups.storage import Storage
@@ -186,7 +187,10 @@ class _EtcdPort:
             if isinstance(seed, DataDirectory) and not seed.empty:  # a reseed left it on the volume
                 self._move(target, f"{source.rpartition('/')[0]}/failed-{generation_of(source)}")
             self._move(source, target)
-        self._post(EtcdPrepared(version=self._hosts.version))
+        aside = self._host.disk.resolve(self._path(f"{ASIDE}/"))
+        paths = (path for path in self._host.disk.paths if path.startswith(aside))
+        kept = sorted((f"{ASIDE}/{path.removeprefix(aside)}" for path in paths), key=generation_of)
+        self._post(EtcdPrepared(version=self._hosts.version, kept=tuple(kept)))
 
     def _move(self, source: str, target: str) -> None:
         disk = self._host.disk
