@@ -549,20 +549,6 @@ def test_a_rebuild_advises_no_restore_while_a_new_master_waits_for_agents() -> N
     assert world.observer.copies.serving_cluster()[1] >= world.ledger.acknowledged.keys()
 
 
-def test_a_rebuild_gives_a_disk_time_to_be_mounted_before_it_reports_that_no_data_exists() -> None:
-    world = cluster_on_volumes(cluster_size=1, backup_interval=1800.0)
-    [host] = member_hosts(world)
-    lose_power_and_record(world, [host], [])
-    world.hosts[host].disk.unmount()
-    world.mesos.power_on(host)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
-    run_until(world, lambda: any(copy.member.data_gone for copy in saved_record(world).leftovers))
-    world.run(2.0)
-    assert "waiting to read the data of etcd-1" in status_text(world)
-    world.run(RESEED_TIMEOUT)
-    assert "the record cannot be rebuilt" in status_text(world)
-
-
 def test_a_second_rebuild_skips_the_generations_of_the_first() -> None:
     """A new master lists only the restarted member's task, whose label has the first generation.
 

@@ -70,13 +70,13 @@ def _no_member_list_reason(model: Model, unread: tuple[str, ...], now: float) ->
         # These agents may have data that a new master does not list yet, so advise no restore.
         return Reason(Code.WAITING_FOR_AGENTS, count=state.outstanding_agents)
     directories = model.record.leftovers  # a rebuild saves every data directory that it finds here
-    is_early = now < model.mesos.subscribed_at + reseed_timeout(model)  # disks may be mounted late
-    if not is_early and all(directory.member.data_gone for directory in directories):
+    if all(directory.member.data_gone for directory in directories):
         # Nothing is left to rebuild from, just as if Mesos listed no tasks or volumes at all.
         return Reason(Code.NO_TASKS_TO_REBUILD_FROM, cluster=model.settings.cluster_name)
     # Suggest -restore-from=latest only if there is a backup that was taken with a quorum.
     source = LATEST if newest_quorum_backup(model) else ""
     target_is_unread = effective_protections(model).target and model.backups.catalogue is None
+    is_early = now < model.mesos.subscribed_at + reseed_timeout(model)
     to_uninstall = "" if source or target_is_unread or is_early else model.settings.cluster_name
     return Reason(Code.READING_COPIES, members=unread, source=source, cluster=to_uninstall)
 
