@@ -69,6 +69,8 @@ class Disk:
     """The paths from which a later task has taken the data, leaving a note in their sandbox."""
     orphaned: set[str] = field(factory=set, init=False)
     """The folders that Mesos has deleted and forgotten."""
+    _blocked_until: float = field(default=0.0, init=False)
+    """An fsync that began during a stall waits this long, even if the stall is healed earlier."""
     _content: dict[str, DiskContent] = field(factory=dict)
     _unmounted: dict[str, DiskContent] = field(factory=dict)
     _links: dict[str, str] = field(factory=dict)
@@ -151,12 +153,14 @@ class Disk:
         """Draw the duration of an fsync that starts now."""
         shortest, longest = FSYNC_SECONDS
         seconds = (shortest + (longest - shortest) * self.random.random()) * self.slowness
+        self._blocked_until = max(self._blocked_until, self.stalled_until)
         return max(0.0, self.stalled_until - self.clock.now) + seconds
 
     @property
     def impaired(self) -> bool:
         """Return whether any fault slows the disk down."""
-        return self.slowness > 1.0 or self.delay > 0.0 or self.stalled_until > self.clock.now
+        is_stalled = max(self.stalled_until, self._blocked_until) > self.clock.now
+        return self.slowness > 1.0 or self.delay > 0.0 or is_stalled
 
     def sync(self, seconds: float, done: Callable[..., object], *arguments: Any) -> None:
         """Call `done` after `seconds` plus the disk's delay, which may change meanwhile."""

@@ -173,3 +173,5 @@ def test_files_can_be_renamed_copied_and_deleted_and_survive_a_power_cut() -> No
     assert host.disk.read("/z") is None
     host.disk.stalled_until = 3.0
     assert host.disk.fsync_seconds() > 3.0
+    host.disk.stalled_until = 0.0
+    assert host.disk.impaired  # that fsync still waits
