@@ -264,7 +264,7 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
         raise InvariantBroken("a task would be launched without saving the record")
     for task in launched:
         if step.model.record.leftover_of_task(task.id) is not None:
-            _check_leftover_launch(before.record, task)
+            _check_leftover_launch(before, task)
             continue
         # If the previous record was not loaded, it was never saved, so its tasks were not launched.
         if before.store.loaded and before.record.member_of_task(task.id) is not None:
@@ -274,12 +274,13 @@ def _check_launches(before: Model, step: Step[Model, Record]) -> None:
         _check_task_data(before, step.model, task)
 
 
-def _check_leftover_launch(before: Record, task: Task) -> None:
+def _check_leftover_launch(before: Model, task: Task) -> None:
     """Raise InvariantBroken unless a former member's `task` is new, and only keeps its data."""
     spec = MemberSpec.from_json(task.data)
     # `restores` makes the executor wait for commands instead of starting etcd.
     only_keeps_data = spec.restores and spec.data_from
-    if not only_keeps_data or before.member_or_leftover_of_task(task.id):
+    was_launched = before.store.loaded and before.record.member_or_leftover_of_task(task.id)
+    if not only_keeps_data or was_launched:
         raise InvariantBroken(f"{spec.name} is not a member, but would start etcd")
 
 
