@@ -85,6 +85,7 @@ class CopyWatch:
         """The position of the newest cluster that clients were directed to."""
         self._census_by_seed: dict[str, f.Census] = {}
         """The list of all copies (census) when each seed was first told to start, by token."""
+        self._started_tokens: set[str] = set()
         self._undo_backup = ""
         """The backup taken just before a rollback, which is a restore over a running cluster."""
         self._uncopyable: set[str] = set()
@@ -304,6 +305,7 @@ class CopyWatch:
         # taken when its first member (the seed) was told to start.
         census = self._census_by_seed.get(token) or self.census()
         self._clusters.append(process.cluster_id)
+        self._started_tokens.add(token)
         self._world.see(
             f.ClusterBegan(
                 cluster=hex_id(process.cluster_id),
@@ -334,7 +336,8 @@ class CopyWatch:
     def on_record_rolled_back(self, time: float) -> None:
         """Note that a fault has reset the scheduler's record to `time`, so it omits newer data."""
         self._record_cutoff_time = min(self._record_cutoff_time, time)
-        self._census_by_seed.clear()  # the older record may use a seed's token again
+        for token in self._started_tokens:  # the older record may use these again
+            self._census_by_seed.pop(token, None)
 
     def on_deleted(self, host: Host, path: str, content: DiskContent) -> None:
         """Report an intact data directory that was deleted because of etcd-mesos, not a fault."""
