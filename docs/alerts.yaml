@@ -282,6 +282,15 @@ groups:
           action: "`etcd-mesos-ctl status` names the member; find the client that leaks connections.
             Runbook: `etcd-mesos-ctl explain EtcdManyOpenFiles`"
           runbook_url: docs/guide/runbooks.md#etcdmanyopenfiles
+      - alert: EtcdMajorityInOneZone
+        expr: max by (job) (etcd_mesos_findings{name="zone_majority"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }}: the loss of one zone would stop the cluster, and another zone has room"
+          action: "`etcd-mesos-ctl status` names the member to replace.
+            Runbook: `etcd-mesos-ctl explain EtcdMajorityInOneZone`"
+          runbook_url: docs/guide/runbooks.md#etcdmajorityinonezone
       - alert: EtcdNearQuota
         expr: max by (job) (etcd_mesos_findings{name="near_quota"}) > 0
         for: 2m

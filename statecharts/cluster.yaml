@@ -205,6 +205,7 @@ transitions:
 automatic:
   # The cluster's life cycle.
   - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost, uninstalling], dest: recovering, conditions: scheduler_not_ready, why: the model may be out of date}
+  - {source: [healthy, degraded, reconfiguring, paused, closed], dest: recovering, conditions: unreported_without_quorum, before: await_unreported_tasks, why: only Mesos can confirm that a member is lost}
   - {source: recovering, dest: uninstalling, conditions: can_resume_uninstall, why: the record contains an uninstall request}
   - {source: [bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], dest: uninstalling, conditions: uninstall_requested, why: the operator requested it}
   - {source: recovering, dest: closed, conditions: [ready_and_reconciled, closing_or_closed], why: "a closed cluster stays closed, even if its members are gone"}
@@ -256,6 +257,7 @@ reconcile:
       - plan_rebuild
       - note_existing_cluster
       - plan_connections
+      - assume_unreported_tasks_unreachable
       # Restart members with their data, and observe.
       - plan_restarts
       - plan_probes

@@ -48,9 +48,9 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
     On a terminal, problems that do not fit on one screen are omitted unless `verbose` is set.
     """
     top = [*summary(status, now), *_external_member_lines(status.get("outside"), width)]
-    members = (
-        [Line(), *member_table(status, MEMBER_COLUMNS, now, width)] if status["members"] else []
-    )
+    has_zones = any(member.get("zone") for member in status["members"])
+    columns = {**MEMBER_COLUMNS, "ZONE": "zone"} if verbose and has_zones else MEMBER_COLUMNS
+    members = [Line(), *member_table(status, columns, now, width)] if status["members"] else []
     details = [
         *_backup_facts(status, now),
         *_security_facts(status),

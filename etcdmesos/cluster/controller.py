@@ -53,16 +53,29 @@ from etcdmesos.cluster.membership.client_drain import drains_before_removal
 from etcdmesos.cluster.membership.restartable import next_restart
 from etcdmesos.cluster.migration import adoption
 from etcdmesos.cluster.migration import stages as migration
-from etcdmesos.cluster.observe import copies, election, etcd, mesos, reports, store, tasks
+from etcdmesos.cluster.observe import (
+    copies,
+    election,
+    etcd,
+    mesos,
+    reports,
+    store,
+    tasks,
+    unreported,
+)
 from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.observe.pruning import prune_views
 from etcdmesos.cluster.queries.damage import (
     has_damaged_data,
     is_given_up,
 )
-from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.health import assess, can_elect_leader, health_unknown
 from etcdmesos.cluster.queries.leftovers import former_survivors
-from etcdmesos.cluster.queries.members import all_members_exited, is_unreachable
+from etcdmesos.cluster.queries.members import (
+    all_members_exited,
+    assumed_unreachable,
+    is_unreachable,
+)
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.own_data import members_expected_back, only_doubtful_data_is_left
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
@@ -101,6 +114,17 @@ def ready_and_reconciled(context: Context) -> bool:
     For a new cluster, the master's state must also have been read.
     """
     return not scheduler_not_ready(context) and reconciliation_blocker(context.model) is None
+
+
+def unreported_without_quorum(context: Context) -> bool:
+    """Return whether no quorum serves, and the master has yet to report a member's task."""
+    model, now = context.model, context.now
+    if not assumed_unreachable(model, model.record.members):
+        return False
+    health = assess(model, now)
+    return not (
+        health.serving or health_unknown(model, health, now) or can_elect_leader(model, now)
+    )
 
 
 def can_resume_uninstall(context: Context) -> bool:
@@ -270,7 +294,7 @@ def rollback_requested(context: Context) -> bool:
 
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *handlers.MODULES,
-    *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks),
+    *(copies, election, etcd, expiry_reports, mesos, outcomes, reports, store, tasks, unreported),
     *(bootstrap, expiry, leader_transfer, log_checks, maintenance, notice),
     *(reconcile, relaunch, slow_members),
     *(backup_retention, backups, change_log, checks, drills, endings, schedule, survey),

@@ -28,7 +28,7 @@ from etcdmesos.cluster.placement.offered import (
     placements_for,
     usable_offers,
 )
-from etcdmesos.cluster.placement.selection import avoided_at
+from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.state.commands import Decline, ReadMasterState, Revive, Suppress
@@ -52,6 +52,7 @@ def plan_offers(context: Context) -> Context:
     """Decline the offers that are not needed, and suppress or revive offers as needed."""
     if not context.model.mesos.subscribed:
         return context
+    context = plan_zone_search(context)
     now = context.now
     placing = _new_member_needs_offers(context.model, now)
     restart_hosts = frozenset(member.host for member in members_due_for_restart(context.model, now))
@@ -69,6 +70,7 @@ def plan_offers(context: Context) -> Context:
         or volumes_need_offers(model, now)
         or leftovers.leftovers_need_offers(model, now)
         or members_serving_without_agent(model, now)
+        or model.zone_search.until
     )
     was_searching = model.offer_search.room_wanted_since is not None
     if searching != was_searching:
@@ -100,12 +102,11 @@ def _offers_for_new_members(model: Model, staying: Sequence[Member], now: float)
 def _is_final_choice(model: Model, chosen: Collection[str], now: float) -> bool:
     """Return whether a running cluster adds its next member on `chosen`, and needs no other offer.
 
-    If members have failed on that agent, the scheduler still hopes for an offer from another.
+    If that agent is only the second choice, the scheduler still hopes for an offer from another.
     """
     if not chosen or not wants_offers_for_new_member(model, now):
         return False
-    avoided = avoided_at(model.agent_failures, now)
-    return all(model.offers[offer_id].offer.agent_id not in avoided for offer_id in chosen)
+    return not any(is_second_choice(model, model.offers[i].offer, now) for i in chosen)
 
 
 def _diagnose_missing_offers(context: Context) -> Context:

@@ -476,6 +476,10 @@ class Code(enum.Enum):
     MEMBER_STUCK = (
         "{member} has been stuck for over {seconds:g} s[, {count:# entry|# entries} behind]"
     )
+    ZONE_MAJORITY = (
+        "losing zone {zone} would stop the cluster, because it has {members}: run "
+        "etcd-mesos-ctl replace {member} to move a member to zone {other}"
+    )
     MANY_OPEN_FILES = (
         "{member} has {count} open files, and accepts at most {limit} connections: look for a "
         "client that leaks them"
@@ -709,9 +713,7 @@ class Code(enum.Enum):
         "waiting before adding another member, because {failures:the last one|the last #} failed"
     )
     ADDING_MEMBER_SOON = "about to add a member"
-    WAITING_FOR_OTHER_AGENT = (
-        "waiting for an offer from an agent other than {hosts}, where members failed"
-    )
+    WAITING_FOR_OTHER_AGENT = "waiting for an offer from a better agent than {hosts}"
     WAITING_FOR_ROOM = "waiting for an offer with room for a member[ ({excluded})]"
     WAITING_FOR_OLD_TASKS = (
         "waiting for {tasks} to stop, or for an offer with room for a member[ ({excluded})]"

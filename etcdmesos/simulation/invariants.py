@@ -54,7 +54,9 @@ class Invariant(enum.Enum):
         """The scheduler changes nothing without the Mesos master, a ZooKeeper session and a
         finished reconciliation. The exception is that members that have exited may restart with
         their data before the other tasks are reconciled. A task reported as UNKNOWN counts as
-        reconciled, but not as dead. A scheduler that is exiting sends no other command.""",
+        reconciled, but not as dead. While a quorum serves, so does a task that the master has not
+        reported for 15 s, and no reseed relies on that. A scheduler that is exiting sends no other
+        command.""",
     )
     RESEED = (
         "7",

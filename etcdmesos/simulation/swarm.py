@@ -63,6 +63,8 @@ ADOPTION_SHARE = 0.08
 """Worlds that adopt an external cluster."""
 VANISHING_SHARE = 0.1
 """Worlds in which schedulers and masters vanish without closing their connections."""
+UNREPORTED_SHARE = 0.1
+"""Worlds in which a member's machine is lost together with the leading master."""
 FULL_DISK_SHARE = 0.1
 """Worlds with disks that fill up, and logs that replay slowly."""
 MAINTENANCE_SHARE = 0.1
@@ -201,6 +203,7 @@ def draw(
             **volume_faults,
             **_draw_maintenance(seed, groups["maintenance"]),
             **_draw_group(seed, "vanishing", VANISHING_SHARE, groups["vanishing"]),
+            **_draw_group(seed, "unreported", UNREPORTED_SHARE, groups["unreported"]),
             **migration_faults,
             **_draw_group(seed, "records", RECORD_LOSS_SHARE, groups["records"]),
             **_draw_group(seed, "disks", FULL_DISK_SHARE, groups["disks"]),

@@ -332,6 +332,9 @@ add_story_case(
     "healthy",
     tickets="EtcdManyOpenFiles",
 )
+add_finding_case(
+    "zone_majority", opening_directives("zone_majority", 2), tickets="EtcdMajorityInOneZone"
+)
 add_finding_case("near_quota", opening_directives("defrag_early", 2), tickets="EtcdNearQuota")
 add_finding_case(
     "no_etcd_user", opening_directives("users_on", 1), tickets="EtcdRefusesItsScheduler"

@@ -75,3 +75,14 @@ def test_the_suggested_command_to_mark_agents_gone_has_the_current_masters_url()
         {TWO_SILENT}
         tick 15""")
     assert "https://other:5050/api/v1" in suggested_commands(stage)[0]
+
+
+@pytest.mark.parametrize("reports", ["tick 1", "unreachable etcd-2 reconciled"])
+def test_status_suggests_declare_dead_for_members_that_a_new_master_has_not_reported(
+    reports,
+):
+    """A new master would ignore MARK_AGENT_GONE for their agents."""
+    stage = cluster_15_seconds_after("disconnected closed")
+    stage.play(f"subscribed fw-1\nrunning etcd-3 reconciled\n{reports}\n{TWO_SILENT}\ntick 30")
+    assert suggested_commands(stage) == [["etcd-mesos-ctl", "declare-dead", "etcd-1", "etcd-2"]]
+    assert "answer accepted" in stage.play("declare-dead etcd-1 etcd-2")

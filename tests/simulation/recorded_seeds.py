@@ -31,7 +31,7 @@ def options_for_recorded_seed(seed: int) -> Options:
     reservations, the world would not show what its seed was recorded for.
     """
     excluded_groups = ("damage", "change_log", "disasters", "dead_ends", "proxy", "gray")
-    excluded_groups += ("settings",)
+    excluded_groups += ("settings", "unreported")
     faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(
         draw(seed, faults), compare_interval=0.0, change_log_interval=0.0, static_reservations=()

@@ -427,7 +427,7 @@ components:
                 details: {type: array, items: {type: string}, description: What else the scheduler is waiting for}
               required: [text, at, details]
         mark_gone:
-          description: How to tell Mesos that silent machines are off; null unless quorum is lost and a member survives
+          description: How to confirm that silent machines are off; null unless quorum is lost and a member survives
           anyOf:
             - type: "null"
             - type: object
@@ -811,6 +811,7 @@ components:
         corrupt: {type: boolean, description: Its data differs from that of a majority}
         leader: {type: boolean}
         hostname: {type: string, description: The agent's host name}
+        zone: {type: string, description: The zone of the agent's fault domain; empty if it has none}
         host: {type: string, description: Where it listens}
         client_url: {type: string}
         peer_url: {type: string}

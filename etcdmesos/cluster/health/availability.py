@@ -24,7 +24,7 @@ from etcdmesos.cluster.queries.members import down_reason, refuses_status, secon
 from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.quorum_loss import task_healthy, task_may_be_healthy
-from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
+from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety.operations import Operation, in_progress, is_in_planned_restart
@@ -156,7 +156,7 @@ def _closing_alarm_raised(model: Model) -> bool:
 
 def _record_outdated(model: Model) -> bool:
     """Return whether members that the record does not list may be serving."""
-    reason = readiness_blocker(model) or reconciliation_blocker(model)
+    reason = readiness_blocker(model)
     return reason is not None and reason.code is Code.RECORD_OUTDATED
 
 

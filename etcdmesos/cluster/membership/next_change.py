@@ -18,7 +18,7 @@ from etcdmesos.cluster.placement.offered import (
     placements_for,
     usable_offers,
 )
-from etcdmesos.cluster.placement.selection import avoided_at
+from etcdmesos.cluster.placement.zones import is_second_choice
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment, assess
@@ -142,8 +142,7 @@ def _place_new_learner(model: Model, now: float) -> Placement | Blocked:
     placements = placements_for(model, usable_offers(model, now), count=1, now=now)
     if not placements:
         return Blocked(why=_no_placement_reason(model, now))
-    if placements[0].agent_id in avoided_at(model.agent_failures, now):
-        # Members failed on this agent: wait a moment for offers of others.
+    if is_second_choice(model, placements[0], now):
         offers = [model.offers[i] for i in placements[0].offer_ids]
         max_hold_seconds = model.settings.elsewhere
         deadline = min(held.since for held in offers) + max_hold_seconds

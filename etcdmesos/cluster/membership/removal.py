@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from etcdmesos.cluster.leftovers.choice import leftovers_after_corruption
 from etcdmesos.cluster.migration.failures import count_failed_learner
 from etcdmesos.cluster.placement.selection import back_off_from
-from etcdmesos.cluster.queries.members import probe_failure_details, statuses
+from etcdmesos.cluster.queries.members import assumed_unreachable, probe_failure_details, statuses
 from etcdmesos.cluster.queries.replication import peers_cannot_connect
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.migration import RemovedExternalMember
@@ -58,7 +58,10 @@ def remove_from_record(context: Context, member: Member) -> Context:
         # Keep the corrupt member's data for a while.  Such kept data is called a leftover.
         leftovers = leftovers_after_corruption(model, member, context.now)
         context = with_leftovers(context, *leftovers).update_record(corrupt_removed=member.name)
-    return release_tasks_and_volumes(context, [member]).update_record(members=members, change=None)
+    # Nothing is known about the agent of a member that the master has never reported.
+    keep = model.settings.keep_for if assumed_unreachable(model, [member]) else 0.0
+    context = release_tasks_and_volumes(context, [member], keep=keep)
+    return context.update_record(members=members, change=None)
 
 
 def _save_removed_external_member(context: Context, member: Member) -> Context:

@@ -23,6 +23,8 @@ def handle_leadership_gained(context: Context) -> Context:
         return context
     return context.update(
         leadership=evolve(leadership, held=True, holder="", reason=""),
+        # The time as a standby does not belong to this scheduler's recovery.
+        phase_since=context.model.phase_since if leadership.epoch else context.now,
         store=StoreLink(
             read_is_stale=context.model.under_way(c.LoadRecord) is not None,
             epoch_claim_failed=store.epoch_claim_failed,

@@ -16,6 +16,7 @@ from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, without
+from etcdmesos.cluster.state.placement import ZoneSearch
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
@@ -80,6 +81,7 @@ def _new_subscription(context: Context, event: e.Subscribed) -> MesosLink:
         webui_url=event.webui_url,
         principal_refused=event.principal_refused,
         unreconciled_tasks=tasks_to_reconcile,
+        unreconciled_since=now,
         reconcile_at=now,
         reconcile_wait=model.settings.reconcile_first,
         reconcile_all_at=now,
@@ -258,6 +260,8 @@ def handle_agent_lost(context: Context) -> Context:
     if unreported_tasks:
         mesos = mesos.with_reconcile_due(unreported_tasks, context.now)
     context = search_again_after_agent_change(context, lambda member: member.agent_id == agent_id)
+    if (place := model.zone_search.found) is not None and place.agent_id == agent_id:
+        context = context.update(zone_search=ZoneSearch())
     return context.update(offers=other_offers, check_gone_agents_at=context.now, mesos=mesos)
 
 

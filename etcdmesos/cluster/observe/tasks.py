@@ -66,10 +66,10 @@ def handle_task_updated(context: Context) -> Context:
         return _handle_update_after_death(context.update(mesos=updated_link), status)
     if _rejects_duplicate_launch(context, status):
         return context.update(mesos=updated_link.with_reconcile_due([status.task_id], context.now))
-    return _apply_status(context.update(mesos=updated_link), status)
+    return apply_status(context.update(mesos=updated_link), status)
 
 
-def _apply_status(context: Context, status: TaskStatus) -> Context:
+def apply_status(context: Context, status: TaskStatus) -> Context:
     """Store a task's new `status`, and update what is known about the task and its member."""
     known_tasks = context.model.tasks
     previous = known_tasks.get(status.task_id)

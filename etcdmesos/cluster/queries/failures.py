@@ -44,8 +44,12 @@ def _timeout_reason(model: Model, member: Member, now: float) -> Reason | None:
     if member.step in (Step.VOTER, Step.REMOVING):
         return _absence_reason(model, member, now)
     # The member has not served as a voter yet.
-    if _lost_by_mesos_and_probes(model, member, now):
-        return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=settings.member_timeout)
+    timeout = settings.member_timeout
+    if member.role is Role.LEARNER and member.step is Step.LAUNCHING:
+        # It has neither data nor a vote.  Mesos offers an agent until it notices that it is off.
+        timeout = min(timeout, settings.probe_patience)
+    if _lost_by_mesos_and_probes(model, member, now, timeout):
+        return Reason(Code.MEMBER_TIMEOUT, member=name, seconds=timeout)
     if member.role is Role.VOTER and _start_timed_out(model, member, now):
         return Reason(Code.MEMBER_START_TIMEOUT, member=name, seconds=settings.bootstrap_limit)
     if is_dispensable(model, member, now):
@@ -53,14 +57,14 @@ def _timeout_reason(model: Model, member: Member, now: float) -> Reason | None:
     return None
 
 
-def _lost_by_mesos_and_probes(model: Model, member: Member, now: float) -> bool:
-    """Return whether `member` has been both unreachable and silent for the member timeout."""
+def _lost_by_mesos_and_probes(model: Model, member: Member, now: float, timeout: float) -> bool:
+    """Return whether `member` has been both unreachable and silent for `timeout` seconds."""
     times = (model.task_view(task.id).unreachable_since for task in member.tasks)
     unreachable_for = [now - since for since in times if since is not None]
     if not unreachable_for:
         return False
     lost_for = min(seconds_silent(model, member, now), *unreachable_for)
-    return lost_for >= model.settings.member_timeout
+    return lost_for >= timeout
 
 
 def _absence_reason(model: Model, member: Member, now: float) -> Reason | None:

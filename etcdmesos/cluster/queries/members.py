@@ -15,6 +15,8 @@ from etcdmesos.protocol.orders import ExecutorState, Report
 
 ETCD_STOPPED_STATES = (ExecutorState.HELD, ExecutorState.MEASURING)
 """In these executor states no etcd runs, either on the member's own data or as a seed."""
+ASSUMED = "SOURCE_SCHEDULER"
+"""This is the source of a status that the scheduler assumes, because the master reports none."""
 
 
 def statuses(model: Model, member: Member) -> list[TaskStatus]:
@@ -24,6 +26,11 @@ def statuses(model: Model, member: Member) -> list[TaskStatus]:
         # Its etcd is stopped, but its task still shows the health that it had before.
         return [evolve(status, healthy=False) for status in known]
     return known
+
+
+def assumed_unreachable(model: Model, members: Iterable[Member]) -> list[str]:
+    """Return the IDs of the tasks of `members` that count as unreachable without Mesos' report."""
+    return [s.task_id for m in members for s in statuses(model, m) if s.source == ASSUMED]
 
 
 def last_report(model: Model, member: Member) -> Report | None:

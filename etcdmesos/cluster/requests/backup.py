@@ -66,7 +66,7 @@ def _request_backup(context: Context, *, before_restore: bool) -> Context:
         next_list_at=min(view.next_list_at, context.now),
     )
     if context.model.phase == "recovering":
-        when = "once Mesos has reported on all members (see etcd-mesos-ctl explain)"
+        when = "once the scheduler knows which members run (see etcd-mesos-ctl explain)"
     elif view.run is not None and not view.run.is_of_former_member:
         when = f"after the backup of {view.run.member} that is in progress"
     else:

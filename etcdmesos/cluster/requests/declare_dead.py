@@ -14,7 +14,7 @@ from attrs import evolve
 from etcdmesos.cluster.missing_data import stop_waiting_for_data
 from etcdmesos.cluster.observe.tasks import record_task_death
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
-from etcdmesos.cluster.queries.members import seconds_silent, statuses
+from etcdmesos.cluster.queries.members import assumed_unreachable, seconds_silent, statuses
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.queries.replication import serves_unseen
@@ -159,7 +159,8 @@ def _describe_member(model: Model, member: Member, now: float) -> str:
     if member.is_external:
         return f"{member.name} at {member.host} {health}; Mesos does not track external members"
     states = ", ".join(status.state.value for status in statuses(model, member))
-    report = f"reports its task as {states}" if states else "has not reported on its task yet"
+    reported = states and not assumed_unreachable(model, [member])
+    report = f"reports its task as {states}" if reported else "has not reported on its task yet"
     return f"{member.name} on {member.hostname} {health}; Mesos {report}"
 
 

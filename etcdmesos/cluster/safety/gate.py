@@ -45,8 +45,8 @@ When is a copy discarded?
   restored over a running cluster only after a new backup that undoes the restore.  The stopped
   members then add the last writes to that undo, unless their data cannot be copied.
 - A former member's volume is destroyed only while a quorum serves and no members disagree, and a
-  day after a reseed or restore at the earliest.  That does not apply to an empty one, or during an
-  uninstall.
+  day after a reseed, a restore or the removal of an unreported member at the earliest.  That does
+  not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
   that.  It is released if a quorum serves with all its writes.  Once the backup target has its

@@ -38,6 +38,7 @@ from etcdmesos.cluster.state.placement import (
     AgentFailures,
     OfferSearch,
     Placement,
+    ZoneSearch,
 )
 from etcdmesos.cluster.state.record import Leftover, Member, Pause, Record
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
@@ -129,6 +130,8 @@ class MesosLink:
     """Why there is no subscription."""
     unreconciled_tasks: frozenset[str] = frozenset()
     """The IDs of tasks whose state we still have to learn from Mesos in this subscription."""
+    unreconciled_since: float = 0.0
+    """When a task was last added to those."""
     unacknowledged_updates: Mapping[str, TaskStatus] = {}
     """The status updates that arrived while this scheduler could not change the record, by UUID.
 
@@ -168,9 +171,8 @@ class MesosLink:
 
     def with_reconcile_due(self, task_ids: Iterable[str], now: float) -> Self:
         """Return this link with a reconciliation of these tasks due at `now`."""
-        return evolve(
-            self, unreconciled_tasks=self.unreconciled_tasks.union(task_ids), reconcile_at=now
-        )
+        tasks = self.unreconciled_tasks.union(task_ids)
+        return evolve(self, unreconciled_tasks=tasks, unreconciled_since=now, reconcile_at=now)
 
 
 @frozen(kw_only=True)
@@ -375,6 +377,7 @@ class Model(Stateful):
     offers: Mapping[str, HeldOffer] = {}
     """The offers that we hold, by offer ID."""
     offer_search: OfferSearch = field(factory=OfferSearch)
+    zone_search: ZoneSearch = field(factory=ZoneSearch)
     offers_to_decline: Mapping[str, float] = {}
     """When to decline each offer that we failed to accept or decline, by offer ID.
 

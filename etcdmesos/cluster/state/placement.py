@@ -131,3 +131,17 @@ class OfferSearch:
     ID."""
     missing_volumes: frozenset[str] = frozenset()
     """The lost members whose reservations were last offered without their volumes."""
+
+
+@frozen(kw_only=True)
+class ZoneSearch:
+    """The searches for an agent that would spread `members` better over the zones."""
+
+    members: tuple[str, ...] = ()
+    count: int = 0
+    """This many searches have begun."""
+    until: float | None = None
+    """When the current search ends, or None between two searches."""
+    next_at: float = 0.0
+    found: Placement | None = None
+    """The result of the last search."""

@@ -20,7 +20,7 @@ reasons:
     schedulers
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
-    missing agent.  Until then, the scheduler replaces no members and takes no backups.  If the machine is permanently
+    missing agent.  The scheduler waits with it only while no quorum serves.  If the machine is permanently
     off, or its agent was marked gone meanwhile,
     [run `etcd-mesos-ctl declare-dead`](guide/runbooks.md#members-that-mesos-has-lost-sight-of) for its member
   framework_removed: >-
@@ -309,6 +309,9 @@ findings:
     reasons: many_open_files, out_of_connections
     means: A member's open files have reached 80 % of the connections that etcd accepts.  At 100 % new clients cannot connect
     do: Restart the client that leaks connections, or [raise the limit](guide/runbooks.md#etcdmanyopenfiles)
+  zone_majority:
+    means: The loss of one zone would stop the cluster, and a zone with fewer members has room for one
+    do: Run `etcd-mesos-ctl replace` for the member that the message names, which [spreads the members](reference/placement.md#zones)
   near_quota:
     reasons: quota_nearly_reached
     means: A member's database uses 80 % of its quota or more.  At 100 % etcd refuses writes

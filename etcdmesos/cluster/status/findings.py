@@ -24,6 +24,7 @@ from etcdmesos.cluster.health.availability import (
 )
 from etcdmesos.cluster.health.lost_revisions import lost_revision_warning
 from etcdmesos.cluster.membership.replacement import foreign_entries
+from etcdmesos.cluster.placement.zones import zone_warnings
 from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
@@ -104,6 +105,7 @@ class FindingKind(enum.Enum):
     SLOW_DISK = "slow_disk"
     SLOW_MEMBER = "slow_member"
     OPEN_FILES = "open_files"
+    ZONE_MAJORITY = "zone_majority"
     NEAR_QUOTA = "near_quota"
     RESEED_SPACE = "reseed_space"
     NOSPACE = "nospace"
@@ -175,6 +177,7 @@ def findings(
         *_findings_by_member(FindingKind.SLOW_MEMBER, slow_member_warnings(model, now)),
         *_findings_by_member(FindingKind.OPEN_FILES, open_file_warnings(model, now)),
         *_findings_by_member(FindingKind.MEMORY, raised_memory_warnings(model)),
+        *_cluster_findings(FindingKind.ZONE_MAJORITY, zone_warnings(model, now)),
         *_access_findings(model),
         *_member_list_findings(model),
         *_raft_term_findings(model, now),

@@ -2,7 +2,8 @@
 
 Mesos accepts MARK_AGENT_GONE before it has noticed the loss, unlike `declare-dead`.  But the call
 cannot be undone, and stops all tasks of an agent that still runs.  So it is never suggested for a
-machine that shows a sign of life.
+machine that shows a sign of life.  A new master ignores the call for an agent that has not
+registered again, so the command is `declare-dead` in that case.
 """
 
 from __future__ import annotations
@@ -38,14 +39,20 @@ def mark_gone_advice(model: Model, now: float) -> dict[str, Any] | None:
         return None
     verb = "is" if len(hosts) == 1 else "are"
     names = ", ".join(hosts.values())
+    if model.phase == "recovering":
+        action = "tell the scheduler to skip the wait.  This can lose the last writes."
+        members = (m.name for m in voters(model.record) if m.agent_id in hosts)
+        commands = [shlex.join(["etcd-mesos-ctl", "declare-dead", *members])]
+    else:
+        action = (
+            "tell Mesos to skip the wait.  This is permanent, ends the tasks of every framework on "
+            "those agents, and can lose the last writes."
+        )
+        commands = [_mark_gone_command(model, agent_id) for agent_id in hosts]
     return {
         "remedy": f"Start or reconnect these machines, which loses no writes: {names}.",
-        "text": (
-            f"If you have made sure that {names} {verb} off, tell Mesos to skip the wait.  This is "
-            "permanent, ends the tasks of every framework on those agents, and can lose the last "
-            "writes."
-        ),
-        "commands": [_mark_gone_command(model, agent_id) for agent_id in hosts],
+        "text": f"If you have made sure that {names} {verb} off, {action}",
+        "commands": commands,
     }
 
 
@@ -58,7 +65,8 @@ def _waits_for_quorum(model: Model, now: float) -> bool:
         and not current.commits
         and not expiry_blocks_clients(model, now)
     )
-    return no_quorum and model.phase in UNHEALTHY_PHASES
+    awaits_master = model.phase == "recovering" and model.mesos.subscribed
+    return no_quorum and (awaits_master or model.phase in UNHEALTHY_PHASES)
 
 
 def _lost_hosts(model: Model, now: float) -> dict[str, str]:
@@ -86,6 +94,10 @@ def _machine_may_be_off(model: Model, member: Member, now: float) -> bool:
         return False
     if serves_unseen(model, member, now) or is_catching_up(model, member, now):
         return False
+    if model.phase == "recovering":  # `declare-dead` refuses a member whose agent reports it
+        return any(task.id in model.mesos.unreconciled_tasks for task in member.tasks) or any(
+            status.unreachable for status in statuses(model, member)
+        )
     # TASK_LOST and TASK_UNKNOWN do not count: the master cannot mark an agent it has forgotten.
     return is_silent_without_report(model, member, now) or any(
         status.state is TaskState.UNREACHABLE and status.agent_id == member.agent_id

@@ -177,6 +177,7 @@ def _member_json(model: Model, member: Member, state: Assessment, now: float) ->
         "clientURL": member.advertised_url,
         "metricsURL": member.metrics_url,
         "hostname": member.hostname,
+        "zone": member.zone,
         "version": member.etcd_version,
         "task": member.tasks[-1].id if member.tasks else "",
         "taskState": task_state.value if task_state else "",

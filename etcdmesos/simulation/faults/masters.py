@@ -11,6 +11,7 @@ from etcdmesos.cluster.state.events import InverseOfferRescinded, InverseOffersR
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import InverseOffer, Unavailability
 from etcdmesos.simulation.faults.base import Fault, NeedsExecutor, NeedsMaster, chosen
+from etcdmesos.simulation.faults.majorities import hosts_with_executors
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -37,6 +38,26 @@ class MasterAway(NeedsMaster, Fault):
         world.mesos.kill_master()
         max_register_delay = float(self.pick % 60)
         world.undo_after(self.seconds, lambda: world.mesos.start_master(max_register_delay))
+
+
+@frozen(kw_only=True)
+class MachineLostWithMaster(NeedsMaster, Fault):
+    """The leading master is killed, and a member's machine loses power.  The next master does not
+    report that member's task.  The machine returns with its data after twice -member-timeout plus
+    `seconds`."""
+
+    group = "unreported"
+
+    def available(self, world: World) -> bool:
+        return super().available(world) and bool(hosts_with_executors(world))
+
+    def inject(self, world: World) -> None:
+        host = chosen(hosts_with_executors(world), self.pick)
+        world.mesos.kill_master()
+        world.mesos.power_off(host)
+        world.undo_after(min(self.seconds, 5.0), world.mesos.start_master)
+        downtime = 2 * world.settings.member_timeout + self.seconds
+        world.undo_after(downtime, lambda: world.mesos.power_on(host))
 
 
 @frozen(kw_only=True)

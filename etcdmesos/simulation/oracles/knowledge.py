@@ -88,6 +88,9 @@ class SchedulerKnowledge:
     """Whether it has requested a membership change since it last saved the record."""
     subscribed: bool = False
     subscription_count: int = 0
+    subscribed_at: float = 0.0
+    last_commit_at: float = float("-inf")
+    """When a quorum last committed a test write, whatever has happened to it since."""
     reconciled_tasks: set[str] = field(factory=set)
     """Tasks whose status has arrived in this subscription."""
     master_state: MasterState | None = None
@@ -211,6 +214,7 @@ def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
 def _on_progress(knowledge: SchedulerKnowledge, event: e.ProgressMade) -> None:
     """Note that the scheduler's test write was committed."""
     knowledge.test_write_at = knowledge.quorum_possible_at = knowledge.now
+    knowledge.last_commit_at = knowledge.now
     knowledge.test_write_member = event.member
     knowledge.test_write_failed_at = None
 
@@ -345,7 +349,7 @@ def _on_framework_refused(knowledge: SchedulerKnowledge, event: e.FrameworkRefus
 def _on_subscribed(knowledge: SchedulerKnowledge, _: e.Subscribed) -> None:
     """Forget what the last subscription showed, and restart the wait before a reseed."""
     knowledge.subscribed = True
-    knowledge.quorum_possible_at = knowledge.now
+    knowledge.subscribed_at = knowledge.quorum_possible_at = knowledge.now
     knowledge.subscription_count += 1
     knowledge.reconciled_tasks = set()
     knowledge.held_offers = set()

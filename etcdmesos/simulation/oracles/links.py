@@ -33,11 +33,17 @@ from etcdmesos.simulation.facts import (
 )
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
-from etcdmesos.simulation.oracles.knowledge import MEMBERSHIP_COMMANDS, SchedulerKnowledge
+from etcdmesos.simulation.oracles.knowledge import (
+    FRESH_INTERVALS,
+    MEMBERSHIP_COMMANDS,
+    SchedulerKnowledge,
+)
 from etcdmesos.statemachine.step import Command, Exit
 
 MUTATING_COMMANDS = (Launch, Kill, Shutdown, SendMessage, *MEMBERSHIP_COMMANDS)
 """These commands change the cluster."""
+REPORT_SECONDS = 15.0
+"""The master has this long to report a task, even if a quorum serves."""
 
 
 @oracle(Invariant.INTENT, CommandSent)
@@ -201,11 +207,18 @@ def nothing_changes_without_links(ledger: Ledger, fact: Stepped) -> Iterator[str
     if knowledge.master_state is None and _needs_master_state(fact.before.record, changes):
         yield f"{kind} is sent before the master's state was read"
     unreconciled = _unreconciled_tasks(knowledge, model.record) - _launched_tasks(changes)
-    # Only launches on existing data are allowed before all tasks are reconciled.
-    if unreconciled and not all(
-        isinstance(command, Launch) and _reuses_data(command) for command in changes
-    ):
+    # Launches on existing data are allowed before all tasks are reconciled.
+    only_restarts = all(isinstance(c, Launch) and _reuses_data(c) for c in changes)
+    if unreconciled and not only_restarts and not _quorum_excuses_reports(ledger, fact):
         yield f"{kind} is sent before the reconciliation of {', '.join(sorted(unreconciled))}"
+
+
+def _quorum_excuses_reports(ledger: Ledger, fact: Stepped) -> bool:
+    """Return whether the master is late, a quorum has served since, and no reseed is under way."""
+    knowledge, reseed = ledger.knowledge_of(fact.process), fact.step.model.record.reseed
+    overdue_at = knowledge.subscribed_at + REPORT_SECONDS
+    valid_until = knowledge.last_commit_at + FRESH_INTERVALS * ledger.settings.probe_interval
+    return min(knowledge.now, valid_until) >= overdue_at and (reseed is None or reseed.is_rollback)
 
 
 def _needs_master_state(record: Record, changes: Iterable[Command]) -> bool:

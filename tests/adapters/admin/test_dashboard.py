@@ -21,6 +21,7 @@ from tests.adapters.admin.proxy_reports import proxy_header, report_as_proxies
 from tests.adapters.mesos.sandbox_server import stub_sandboxes
 from tests.cluster import make
 from tests.cluster.stage import Stage
+from tests.cluster.story_files import opening_directives
 from tests.support.admin_stand import TOKEN, TOKENS, Scheduler, scheduler
 from tests.support.browser import browser, needs_browser
 from tests.support.free_ports import free_port
@@ -729,6 +730,13 @@ def test_each_member_has_a_menu_of_commands(window):
         assert window.run(sizes) == ["", "1", "2", "4", "5", "6", "7"]
         assert window.run("return document.getElementById('action').checkValidity()") is False
         assert window.errors() == []
+
+
+@needs_browser
+def test_the_page_shows_the_zones_and_warns_of_a_majority_in_one(window):
+    with open_dashboard(window, opening_directives("zone_majority", 2)):
+        window.wait(CONTAINS_TEXT.format("members"), "host-c (zone z2)")
+        window.wait(CONTAINS_TEXT.format("findings"), "zone z1 would stop the cluster")
 
 
 @needs_browser

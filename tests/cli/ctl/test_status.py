@@ -32,7 +32,7 @@ from tests.cli.ctl.read_only_admin import (
     serve_admin_for_models,
 )
 from tests.cluster.setups import model_and_time_after
-from tests.cluster.story_files import story_blocks
+from tests.cluster.story_files import opening_directives, story_blocks
 
 NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
 SEED_SERVES = """given healthy reseed_timeout=20
@@ -114,6 +114,21 @@ def test_status_shows_the_framework_id_and_epoch_only_in_verbose_mode(capsys):
     assert "Security:   TLS off, authentication off" in short
     for detail in ("epoch 1", "fw-1"):
         assert (detail in short, detail in verbose) == (False, True)
+
+
+def test_verbose_status_shows_the_zones_and_status_names_the_member_to_move(capsys):
+    story = opening_directives("zone_majority", 2)
+    assert "etcd-mesos-ctl replace etcd-3" in ctl_output(capsys, story, "status")
+    rows = re.findall(r"^(NAME|etcd-\d) .* (\S+)$", ctl_output(capsys, story, "status", "-v"), re.M)
+    assert rows == [("NAME", "ZONE"), ("etcd-1", "z1"), ("etcd-2", "z2"), ("etcd-3", "z1")]
+    assert "ZONE" not in ctl_output(capsys, HEALTHY, "status", "-v")
+
+
+def test_the_recovery_after_a_takeover_does_not_include_the_time_as_a_standby():
+    standby = "start elected=true\nleader-seen other:23400\ntick 100"
+    before = v1.status(*model_and_time_after(standby))["phase_since"]
+    after = v1.status(*model_and_time_after(f"{standby}\nleadership gained"))["phase_since"]
+    assert datetime.fromisoformat(after) - datetime.fromisoformat(before) == timedelta(seconds=100)
 
 
 def test_status_reports_the_cluster_as_down_during_a_nospace_alarm(capsys):

@@ -9,7 +9,7 @@ const COLUMNS = {
   Member: (member) => h("strong", {}, member.name),
   Health: health,
   Role: (member) => (member.leader ? h("strong", {}, "leader") : member.role),
-  Host: (member) => member.hostname || member.host,
+  Host: (member) => (member.hostname || member.host) + (member.zone ? ` (zone ${member.zone})` : ""),
   "Client address": (member) => member.client_url.replace(/^\w+:\/\//, "") || null,
   Version: (member) => member.version || null,
   Database: database,
