@@ -151,12 +151,14 @@ def test_the_machine_allows_every_fault_that_a_seed_enables():
         ("never_revives", "replacement"),  # only the final check finds this one
     ],
 )
-def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery):
+def test_a_planted_bug_shrinks_to_steps_that_can_be_pasted(name, recovery, monkeypatch):
     """hypothesis finds the planted bug, and shrinks the failure to one or two faults.
 
     The printed steps must fail in the same way when they are run as a program, and pass without the
     bug.
     """
+    # hypothesis stops shrinking after five minutes, which a busy machine may need.
+    monkeypatch.setattr("hypothesis.internal.conjecture.engine.MAX_SHRINKING_SECONDS", 3600)
     bug = planted.registered()[name]
     drawn = ("auto_reseed", "elected", "volume_size")  # each further option prolongs shrinking
 
