@@ -7,7 +7,11 @@ record.  They are therefore trusted with the token, like addresses that the call
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
 
+from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NoNodeError
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
@@ -24,7 +28,8 @@ from etcdmesos.client.connection import normalize_addresses
 from etcdmesos.client.errors import NoAnswer
 from etcdmesos.errors import BadUsage
 
-CONNECT_SECONDS = 10.0
+CONNECT_SECONDS = 15.0
+"""If the machine of ZooKeeper's leader is off, the others usually need 10 s to replace it."""
 TLS_PROBE_SECONDS = 2.0
 ELECTION_ZNODE = "election"
 MASTER_ZNODE_PREFIX = "json.info_"
@@ -139,22 +144,25 @@ class ZooKeeperSchedulers:
 
     def _children(self, path: str) -> list[str]:
         """Return the children of `path`, or an empty list if it does not exist."""
-        if self._session is None:
-            tls = ZooKeeperTls(*self._tls_files) if self._tls_files is not None else None
-            self._session = ZooKeeperSession(self._url, tls=tls)
         try:
-            names: list[str] = self._session.send_request(
-                lambda client: client.get_children_async(path), wait_seconds=CONNECT_SECONDS
-            )
+            names: list[str] = self._read(lambda client: client.get_children_async(path))
         except NoNodeError:
             return []
         return names
 
     def _address(self, node: str) -> str:
         """Return the address of the scheduler registered at `node`, or "" if there is none."""
-        assert self._session is not None
         try:
-            data, _ = self._session.send_request(lambda client: client.get_async(node))
+            data, _ = self._read(lambda client: client.get_async(node))
             return normalize_addresses(json.loads(data)["admin"])
         except (NoNodeError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
             return ""
+
+    def _read(self, request: Callable[[KazooClient], Any]) -> Any:
+        """Send a read, and repeat it once if its server fails.  Raises as `send_request` does."""
+        if self._session is None:
+            tls = ZooKeeperTls(*self._tls_files) if self._tls_files is not None else None
+            self._session = ZooKeeperSession(self._url, tls=tls)
+        with suppress(AnswerLost):
+            return self._session.send_request(request, wait_seconds=CONNECT_SECONDS)
+        return self._session.send_request(request, wait_seconds=CONNECT_SECONDS)

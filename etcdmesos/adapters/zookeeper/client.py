@@ -7,6 +7,7 @@ must find out whether its request took effect.
 
 from __future__ import annotations
 
+import errno
 import logging
 import math
 import random
@@ -35,10 +36,11 @@ from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.http import host_names
+from etcdmesos.adapters.http.connecting import SILENT_SECONDS, connect
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
 
-# TLS support for kazoo
+# kazoo's connection
 
 
 @frozen
@@ -50,46 +52,58 @@ class ZooKeeperTls:
     """The client certificate, or "" if ZooKeeper requires none."""
     key_file: str = ""
 
-    def options(self) -> dict[str, Any]:
-        """Return the KazooClient arguments that enable TLS.  Raises BadUsage."""
-        tls_identity = identity_from_files(
-            self.ca_file, self.cert_file, self.key_file, keep_valid=True
-        )
-        return {"use_ssl": True, "handler": _TlsHandler(tls_identity)}
+    def identity(self) -> IdentityProvider:
+        """Return the TLS identity in these files.  Raises BadUsage."""
+        return identity_from_files(self.ca_file, self.cert_file, self.key_file, keep_valid=True)
 
 
-class _TlsHandler(SequentialThreadingHandler):  # type: ignore[misc]
-    """Makes kazoo use the same TLS context as the other clients in this package.
+class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
+    """Opens and watches kazoo's connection, so that a session outlives its server's machine.
 
-    kazoo's own context does not normalize the files, accepts only a self-signed CA, and also trusts
-    the system's CAs.
+    kazoo spends the whole session timeout on a connect, and keeps a dead connection as long as
+    requests postpone its pings.  Its TLS context does not normalize the files, accepts only a
+    self-signed CA, and also trusts the system's CAs.
     """
 
-    def __init__(self, tls_identity: IdentityProvider) -> None:
+    def __init__(self, tls_identity: IdentityProvider | None) -> None:
         super().__init__()
         self._tls_identity = tls_identity
+        self._answer_seconds = self._answer_due_at = math.inf
 
     def create_connection(
         self, address: tuple[str, int], hostname: str, timeout: float, **_: Any
-    ) -> ssl.SSLSocket:
-        """Open a TLS connection to a ZooKeeper server.  Raises OSError."""
-        context = self._tls_identity().context
-        connection = socket.create_connection(address, timeout)
-        try:
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return context.wrap_socket(connection, server_hostname=hostname)
-        except BaseException:
-            connection.close()
-            raise
+    ) -> socket.socket:
+        """Connect to a server.  Raises OSError, after which kazoo tries the next one."""
+        self._answer_seconds = self._answer_due_at = math.inf
+        self._connection = connection = connect(*address, SILENT_SECONDS)
+        if self._tls_identity is not None:
+            with connection:  # the TLS socket takes over the descriptor
+                connection.settimeout(timeout / _MIN_CONNECT_ATTEMPTS)
+                context = self._tls_identity().context
+                self._connection = context.wrap_socket(connection, server_hostname=hostname)
+        return self._connection
 
-    def select(self, *args: Any, **kwargs: Any) -> Any:
-        """Wait like select, but treat a TLS socket with buffered data as readable.
+    def watch_connection(self, session_seconds: float) -> None:
+        """Make the connection fail early enough to continue its session at another server."""
+        # A machine that is off acknowledges no packet.  By default, that shows after 2 s.
+        milliseconds = int(1000 * session_seconds / 5)
+        self._connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
+        # A slow or frozen server gets as long as in ZooKeeper's own client.
+        self._answer_seconds = session_seconds * 2 / 3
+        self._answer_due_at = time.monotonic() + self._answer_seconds
 
-        One TLS record may hold several responses.  kazoo would read the first, and then block on
-        the empty socket.
-        """
-        readable = [sock for sock in args[0] if isinstance(sock, ssl.SSLSocket) and sock.pending()]
-        return (readable, [], []) if readable else super().select(*args, **kwargs)
+    def select(self, readers: Any, writers: Any, errors: Any, timeout: float) -> Any:
+        """Wait like select.  Raises TimeoutError if the server has sent nothing for too long."""
+        # One TLS record may hold several responses.  kazoo would read the first, and then block on
+        # the empty socket.
+        pending = [sock for sock in readers if isinstance(sock, ssl.SSLSocket) and sock.pending()]
+        timeout = max(0.0, min(timeout, self._answer_due_at - time.monotonic()))
+        ready = (pending, [], []) if pending else super().select(readers, writers, errors, timeout)
+        if self._connection in ready[0]:
+            self._answer_due_at = time.monotonic() + self._answer_seconds
+        elif time.monotonic() >= self._answer_due_at:
+            raise TimeoutError(errno.ETIMEDOUT, "the server does not respond")
+        return ready
 
 
 logger = get_logger(__name__)
@@ -101,8 +115,8 @@ _RECONNECT_POLICY = {"max_tries": -1, "delay": 0.05, "backoff": 2, "max_delay": 
 _MIN_CONNECT_ATTEMPTS = 3
 """The number of connection attempts that must fit into one session timeout.
 
-kazoo divides that timeout by the number of hosts, so short host lists are repeated.  With a single
-host, one lost handshake while the server starts would expire the session.
+kazoo divides that timeout among the hosts' handshakes, so short host lists are repeated.  With a
+single host, one lost handshake while the server starts would expire the session.
 """
 _CLOSE_SECONDS = 2.0
 
@@ -219,15 +233,19 @@ class ZooKeeperSession:
         self.acl = READ_ACL_UNSAFE + CREATOR_ALL_ACL if url.user else OPEN_ACL_UNSAFE
         self._lock = threading.Lock()
         self._closed = False
+        self._handler = _Handler(tls.identity() if tls else None)
+        # Keep one order, so that a server that has failed is tried again after all the others.
+        shuffled = random.sample(url.hosts, len(url.hosts))
         self._client = KazooClient(
             # kazoo divides the timeout among the hosts, so repeat a short list for more attempts.
-            hosts=",".join(url.hosts * math.ceil(_MIN_CONNECT_ATTEMPTS / len(url.hosts))),
+            hosts=",".join(shuffled * math.ceil(_MIN_CONNECT_ATTEMPTS / len(url.hosts))),
             timeout=timeout_seconds,
             connection_retry=_RECONNECT_POLICY,
             auth_data=[("digest", f"{url.user}:{url.password}")] if url.user else None,
             default_acl=self.acl,
             logger=_kazoo_logger,
-            **(tls.options() if tls is not None else {}),
+            handler=self._handler,
+            use_ssl=tls is not None,
         )
         report_granted_timeouts(self._client, self._set_granted_timeout)
         use_cached_dns(self._client)
@@ -246,6 +264,7 @@ class ZooKeeperSession:
                 extra={"asked": self._requested_seconds, "granted": seconds},
             )
         self._granted_seconds = seconds
+        self._handler.watch_connection(seconds)
 
     @property
     def request_timeout(self) -> float:
@@ -407,8 +426,6 @@ def use_cached_dns(client: KazooClient) -> None:
                 _kazoo_logger.warning("Cannot resolve %s: %s", host, error)
                 continue
             servers += [(host, address[0], port) for *_, address in addresses]
-        if client.randomize_hosts:
-            random.shuffle(servers)
         return servers
 
     client._connection._expand_client_hosts = resolve_servers

@@ -13,22 +13,20 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import identity_from_files
-from etcdmesos.adapters.http.client import Limits, open_connection
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
     ZooKeeperSession,
     ZooKeeperTls,
     ZooKeeperUrl,
+    _Handler,
 )
 from tests.support import real_zookeeper
 from tests.support.name_servers import name_servers
-from tests.support.tls_front import tls_front
+from tests.support.tls_front import HOST, tls_front
 from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.real
-
-LIMITS = Limits(total=60.0)
 
 
 class OutOfOrderServer:
@@ -187,13 +185,10 @@ def test_select_sees_data_that_the_tls_layer_has_buffered(tmp_path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
         with tls_front(address, tmp_path) as front:
-            files = (front.ca_file, front.cert_file, front.key_file)
-            with open_connection(
-                f"https://{front.address}", limits=LIMITS, tls_identity=identity_from_files(*files)
-            ) as connection:
+            handler = _Handler(identity_from_files(front.ca_file, front.cert_file, front.key_file))
+            with handler.create_connection((HOST, front.port), HOST, LIMIT) as connection:
                 server, _ = listener.accept()
                 with server:
                     server.sendall(b"two")
                     assert connection.recv(1) == b"t"
-                    handler = ZooKeeperTls(ca_file=front.ca_file).options()["handler"]
                     assert handler.select([connection], [], [], 1.0)[0] == [connection]
