@@ -60,8 +60,6 @@ _CLUSTER_CHANNEL_OPTIONS = (
     # Newer versions of gRPC use this timeout instead, which defaults to a minute.
     ("grpc.http2.ping_timeout_ms", 8_000),
     ("grpc.http2.max_pings_without_data", 0),
-    # Such a machine does not refuse connections either, so try the next address after this time.
-    ("grpc.min_reconnect_backoff_ms", 2_000),
 )
 
 
@@ -122,7 +120,8 @@ def _ipv4_addresses(client_urls: Sequence[str]) -> list[tuple[str, int]]:
 def _grpc_target(addresses: Sequence[tuple[str, int]]) -> tuple[str, int]:
     """Return a host and a port that python-etcd3 joins into a gRPC target with all `addresses`.
 
-    The target is `ipv4:HOST:PORT,HOST:PORT,...`, and gRPC tries the addresses in that order.
+    The target is `ipv4:HOST:PORT,HOST:PORT,...`, and gRPC tries the addresses in that order.  It
+    adds the next one after 0.25 s, so a machine that is off needs no shorter connect timeout.
     """
     *others, (host, port) = addresses
     return "ipv4:" + ",".join([*(f"{h}:{p}" for h, p in others), host]), port

@@ -103,7 +103,7 @@ class Finder:
                 Outcome.REFUSED,
                 f"these are members of {len(cluster_ids)} clusters ({', '.join(cluster_ids)})",
             )
-        for url in urls:
+        for url in sorted(urls, key=lambda url: url in failures):
             gateway = self._gateway(url)
             try:
                 listing = gateway.list_members()

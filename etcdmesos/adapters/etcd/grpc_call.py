@@ -16,6 +16,7 @@ from urllib.parse import unquote
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import host_and_port
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
+from etcdmesos.adapters.http import connecting
 from etcdmesos.adapters.http.client import reason_of
 
 if TYPE_CHECKING:
@@ -94,9 +95,7 @@ def connect(
     if client_url.startswith(UNIX_SCHEME):
         return unix_socket(client_url, seconds)
     host, port = host_and_port(client_url)
-    connection = socket.create_connection((host, port), seconds)
-    # Without this, a request after a TLS handshake waits 40 ms for an acknowledgement.
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection = connecting.connect(host, port, seconds)
     if client_url.startswith("https:"):
         return _start_tls(connection, host, tls_identity)
     return connection

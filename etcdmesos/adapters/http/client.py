@@ -23,7 +23,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 from attrs import field, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, system_tls_context
-from etcdmesos.adapters.http import host_names
+from etcdmesos.adapters.http import connecting
 from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.errors import EtcdMesosError
@@ -43,11 +43,6 @@ _KEEPALIVE = {
     socket.TCP_USER_TIMEOUT: 60_000,
 }
 """Probe a silent peer after 10 s and then every 5 s, and drop the connection after 60 s."""
-_PER_ADDRESS_SECONDS = 2.0
-"""The connect timeout while a host has more addresses to try.
-
-Where IPv6 is broken, the first address neither accepts nor refuses a connection.
-"""
 
 
 class RequestFailed(EtcdMesosError):
@@ -56,6 +51,10 @@ class RequestFailed(EtcdMesosError):
 
 class NotConnected(RequestFailed):
     """There was no connection, so the request was certainly not executed."""
+
+
+class Silent(NotConnected):
+    """The connection was neither accepted nor refused, so the server's machine may be off."""
 
 
 class BadResponse(RequestFailed):
@@ -71,6 +70,8 @@ class Limits:
 
     idle: float = math.inf
     total: float
+    connect: float = math.inf
+    """The timeout of the TCP handshake, for a caller that has other servers to try."""
     reported_total: float = 0.0
     """The timeout that error messages report, if `total` is only the remainder of it."""
 
@@ -95,6 +96,8 @@ class Cancellation:
     def shutdown_on_cancel(self, connection: socket.socket) -> Iterator[None]:
         """Let `cancel` shut down `connection` for the duration of the `with`."""
         with self._lock:
+            if self.cancelled:
+                raise ConnectionAbortedError
             self._connections.add(connection)
         try:
             yield
@@ -273,7 +276,7 @@ class _Deadline:
     """Tracks the timeouts and the cancellation of one request."""
 
     def __init__(self, limits: Limits, cancellation: Cancellation) -> None:
-        self._limits = limits
+        self.limits = limits
         self._until = time.monotonic() + limits.total
         self.cancellation = cancellation
 
@@ -284,7 +287,7 @@ class _Deadline:
         # A time-out of 0 would make a socket a non-blocking one.
         if remaining <= 0:
             raise TimeoutError
-        return min(remaining, self._limits.idle)
+        return min(remaining, self.limits.idle)
 
     def raise_if_cancelled(self) -> None:
         """Raise ConnectionAbortedError if the request was cancelled."""
@@ -298,8 +301,8 @@ class _Deadline:
     def timeout_suffix(self) -> str:
         """Return the end of an error message, which says whether `idle` or `total` expired."""
         if time.monotonic() < self._until:
-            return f": no data was transferred for {self._limits.idle:g} s"
-        seconds = self._limits.reported_total or max(0.1, round(self._limits.total, 1))
+            return f": no data was transferred for {self.limits.idle:g} s"
+        seconds = self.limits.reported_total or max(0.1, round(self.limits.total, 1))
         return f" within {seconds:g} s"
 
 
@@ -434,37 +437,24 @@ def _connect_tcp(host: str | None, port: int, deadline: _Deadline) -> Iterator[s
     Raises OSError, and NotConnected if the name cannot be resolved.
     """
     host = host or ""
+    guard = deadline.cancellation.shutdown_on_cancel
+    seconds = min(deadline.next_timeout(), deadline.limits.connect)
     try:
-        addresses = host_names.addresses(host, port)
+        connection = connecting.connect(host, port, seconds, guard)
     except (socket.gaierror, UnicodeError) as error:
         # Name the host, because it may come from a redirect, as from a NameNode to a DataNode.
         if getattr(error, "errno", None) == socket.EAI_AGAIN:
             raise NotConnected(f"no name server answered the lookup of {host!r:.100}") from error
         raise NotConnected(f"the host name {host!r:.100} is not known") from error
-    # This placeholder is never raised, because a resolved name has at least one address.
-    failure = OSError()
-    for index, (family, kind, protocol, _, address) in enumerate(addresses):
-        untried = len(addresses) - index
-        with socket.socket(family, kind, protocol) as connection:
-            with deadline.cancellation.shutdown_on_cancel(connection):
-                try:
-                    connection.settimeout(_timeout_for_address(deadline, untried))
-                    connection.connect(address)
-                    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    enable_keepalive(connection)
-                except OSError as error:
-                    failure = error
-                    continue
-                host_names.remember_working_address(host, port, address)
-                yield connection
-                return
-    raise failure
-
-
-def _timeout_for_address(deadline: _Deadline, untried: int) -> float:
-    """Return how long to try the next of a host's `untried` addresses, leaving time for others."""
-    timeout = deadline.next_timeout()
-    return min(timeout / untried, _PER_ADDRESS_SECONDS) if untried > 1 else timeout
+    except OSError as error:
+        if not connecting.means_silence(error):
+            raise
+        if isinstance(error, TimeoutError) and seconds == deadline.limits.connect:
+            raise Silent(f"no connection within {seconds:g} s") from error
+        raise _request_error(error, "no connection", deadline, Silent) from error
+    with connection, guard(connection):
+        enable_keepalive(connection)
+        yield connection
 
 
 def enable_keepalive(connection: socket.socket) -> None:

@@ -7,6 +7,7 @@ supplies the parser.  No request changes anything at the master.
 from __future__ import annotations
 
 import contextlib
+import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from email.utils import parsedate_to_datetime
@@ -21,8 +22,10 @@ from etcdmesos.adapters.http.client import (
     Limits,
     RequestFailed,
     Response,
+    Silent,
     request,
 )
+from etcdmesos.adapters.http.connecting import SILENT_SECONDS
 from etcdmesos.adapters.mesos.http import (
     AnswerLost,
     Credentials,
@@ -33,7 +36,7 @@ from etcdmesos.adapters.mesos.http import (
     https_hint,
     translate_request_errors,
 )
-from etcdmesos.adapters.mesos.master_detection import MasterDetector
+from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import (
     MasterState,
@@ -55,6 +58,7 @@ ROLES_PATHS = ("/roles", "/master/roles")
 AGENTS_PATHS = ("/slaves", "/master/slaves")
 FLAGS_PATHS = ("/flags", "/master/flags")
 _REDIRECTS_MAX = 3
+_RETRY_SECONDS = 0.5
 
 
 def agent_paths(agent_id: str) -> tuple[str, ...]:
@@ -69,6 +73,14 @@ class Unreadable(EtcdMesosError):
 
 class NotThere(Unreadable):
     """Every path returned 404: the master is too old, or the server is not a master."""
+
+
+class _NoLeader(Unreadable):
+    """The masters have no leader at the moment."""
+
+
+class _LeaderSilent(Unreadable):
+    """ZooKeeper or a redirect has named a leader whose machine is off."""
 
 
 class StreamingParser(Protocol[T_co]):
@@ -126,7 +138,7 @@ class MasterReader:
         NotThere if no path exists.
         """
         try:
-            self._fetch(paths, parser)
+            self._fetch_from_leader(paths, parser)
             return parser.result()
         except (NotSent, AnswerLost, BadUsage) as error:
             raise Unreadable(str(error)) from error
@@ -154,17 +166,32 @@ class MasterReader:
         """Cancel the current read and all future reads, without blocking."""
         self._cancellation.cancel()
 
-    def _fetch(self, candidate_paths: Sequence[str], parser: StreamingParser[object]) -> None:
-        """Stream a response into `parser`.  Follow redirects, and try the next path after a 404."""
+    def _fetch_from_leader(self, paths: Sequence[str], parser: StreamingParser[object]) -> None:
+        """Fetch from the leader.  If its machine is off, wait for the masters to elect another."""
         deadline = time.monotonic() + self._limits.seconds
+        is_electing = False
+        while True:
+            try:
+                return self._fetch(paths, parser, deadline)
+            except (_LeaderSilent, _NoLeader) as error:
+                is_electing |= isinstance(error, _LeaderSilent)
+                is_late = time.monotonic() + 2 * _RETRY_SECONDS > deadline
+                if is_late or self._cancellation.cancelled or not is_electing:
+                    raise
+            time.sleep(_RETRY_SECONDS)
+
+    def _fetch(
+        self, candidate_paths: Sequence[str], parser: StreamingParser[object], deadline: float
+    ) -> None:
+        """Stream a response into `parser`.  Follow redirects, and try the next path after a 404."""
         leading = self._detector.leader_address()
         if leading is None:
-            raise Unreadable(self._detector.no_leader_reason())
+            raise _NoLeader(self._detector.no_leader_reason())
         address = MasterAddress.parse(leading)
         paths = list(candidate_paths)
         redirects = 0
         while True:
-            with self._get(address, paths[0], deadline) as response:
+            with self._get(address, paths[0], deadline, redirects) as response:
                 if response.status == 200:
                     self._response_date = response.headers.get("date", "")
                     self._read_body(address, response, parser)
@@ -182,12 +209,17 @@ class MasterReader:
                     )
                 else:
                     message = f"{address} answered {response.summary()}"
-                    raise Unreadable(message + credentials_hint(response.status))
+                    error_class = _NoLeader if response.status == 503 else Unreadable
+                    raise error_class(message + credentials_hint(response.status))
 
     @contextlib.contextmanager
-    def _get(self, address: MasterAddress, path: str, deadline: float) -> Iterator[Response]:
+    def _get(
+        self, address: MasterAddress, path: str, deadline: float, redirects: int
+    ) -> Iterator[Response]:
         """Send a GET request and yield its response.  Add TLS hints to connection errors."""
-        limits = Limits(total=deadline - time.monotonic())
+        may_change = redirects > 0 or not isinstance(self._detector, FixedMaster)
+        connect = SILENT_SECONDS if may_change else math.inf
+        limits = Limits(total=deadline - time.monotonic(), connect=connect)
         answered = False
         try:
             with (
@@ -207,6 +239,8 @@ class MasterReader:
                 answered = True
                 yield response
         except NotSent as error:
+            if may_change and isinstance(error.__cause__, Silent):
+                raise _LeaderSilent(str(error)) from error
             raise NotSent(f"{error}{certificate_hint(str(error))}") from error
         except AnswerLost as error:
             hint = "" if answered else https_hint(address, str(error))

@@ -72,29 +72,6 @@ def test_the_total_timeout_ends_a_trickling_response(scheme, prefix, message, mo
             get_body(url.replace("http", scheme), limits=Limits(total=0.3))
 
 
-def test_an_unresponsive_address_leaves_time_for_the_next_address(monkeypatch):
-    """For example, packets to a host's IPv6 address may be dropped."""
-
-    class DropsIpv6(socket.socket):
-        def connect(self, address):
-            if self.family == socket.AF_INET6:
-                time.sleep(self.gettimeout())
-                raise TimeoutError
-            super().connect(address)
-
-    def resolve_to_both(host, port, **_):
-        kind = (socket.SOCK_STREAM, socket.IPPROTO_TCP, "")
-        return [
-            (socket.AF_INET6, *kind, ("::1", port, 0, 0)),
-            (socket.AF_INET, *kind, ("127.0.0.1", port)),
-        ]
-
-    with peer(answering(HEAD + b"here")) as url:
-        monkeypatch.setattr(socket, "socket", DropsIpv6)
-        monkeypatch.setattr(socket, "getaddrinfo", resolve_to_both)
-        assert get_body(url, limits=Limits(total=3.0)) == b"here"
-
-
 def test_the_address_that_last_worked_is_tried_first(monkeypatch):
     """An address that drops packets would otherwise cost seconds on every request.
 

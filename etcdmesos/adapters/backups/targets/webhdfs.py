@@ -21,6 +21,8 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote, urlencode
 
+from attrs import evolve
+
 from etcdmesos.adapters.backups.target import (
     ANY_SIZE,
     SHORT_LIMITS,
@@ -47,6 +49,7 @@ from etcdmesos.adapters.backups.targets.refusals import (
     webhdfs_error,
 )
 from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
+from etcdmesos.adapters.http.connecting import SILENT_SECONDS, is_silent, silent_last
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import JsonStreamParser
 from etcdmesos.protocol.orders import Means, UploadTarget, server_of
@@ -331,6 +334,7 @@ class WebHdfsTarget:
         """Make one request to a DataNode.  If it fails, the error names it and retries avoid it."""
         action = f"{action} at DataNode {server_of(location)}"
         headers = {"Content-Type": "application/octet-stream"}
+        limits = evolve(limits, connect=SILENT_SECONDS)
         sent = open_response(
             method, location, action, limits, headers=headers, body=body, ok_statuses=ok_statuses
         )
@@ -355,7 +359,10 @@ class WebHdfsTarget:
         path = f"{self._folder}/{quote(file)}" if file else self._folder
         failures = list[tuple[str, str]]()
         busy = False
-        for namenode in (namenodes := self._root._namenodes):
+        for namenode in silent_last(namenodes := self._root._namenodes):
+            if busy and is_silent(namenode):  # the standby will take over
+                failures.append((namenode, "no connection"))
+                continue
             url = f"http://{namenode}/webhdfs/v1{path}?{urlencode({**query, **self._auth_query})}"
             request = open_response(
                 method, url, action, limits, ok_statuses=ok_statuses, explain=_explain_error
