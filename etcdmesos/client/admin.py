@@ -265,6 +265,7 @@ class Client:
     def _status_before(self) -> Document:
         """Return the status before an operation, which is needed to recognize its result."""
         self.connection.require_token()
+        self.connection.await_takeover()
         return self.status().document
 
     def _start(

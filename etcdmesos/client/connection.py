@@ -10,13 +10,15 @@ import json
 import math
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 from attrs import field, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
+from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import (
     Limits,
     NotConnected,
@@ -24,6 +26,7 @@ from etcdmesos.adapters.http.client import (
     open_connection,
     request,
 )
+from etcdmesos.adapters.http.connecting import is_silent, silent_last
 from etcdmesos.client.errors import AnswerLost, InvalidRequest, NoAnswer, Refused
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
@@ -136,6 +139,7 @@ class Connection:
         self._scheme = HTTPS if tls_identity else "http"
         self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
         self._token = token
+        self._awaited_holder = ""
 
     def status_and_dashboard(self) -> tuple[Document, str]:
         """Return the leader's status and the URL of its dashboard, or else a standby's."""
@@ -159,6 +163,7 @@ class Connection:
     ) -> Document:
         """Return what the scheduler would do.  It ignores fields that it does not know."""
         path = f"operations/{operation}/dry-run?{query_string(fields)}"
+        self.await_takeover()
         return dict(self.get(path, with_token=with_token, seconds=seconds))
 
     def supports_field(self, operation: str, field_name: str) -> bool:
@@ -207,7 +212,7 @@ class Connection:
     def submit(self, operation: str, fields: Document, seconds: float = 0.0) -> Accepted:
         """Request an operation, and return the response.  Raises BadUsage without a token."""
         self.require_token()
-        address, stats = self._find_scheduler()
+        address, stats = self.await_takeover()
         if stats["role"] != LEADER:
             raise Refused(f"{address} is not the active scheduler: {stats['why']}")
         headers = {**self._token.headers(), "Content-Type": "application/json"}
@@ -284,6 +289,24 @@ class Connection:
                     yield Message(kind, json.loads(value))
         raise RequestFailed("the stream ended")
 
+    def await_takeover(self) -> tuple[str, dict[str, Any]]:
+        """Return a scheduler's address and /stats, for a request that a standby cannot serve.
+
+        If the leader's machine is off, wait up to SECONDS until a standby has taken over.  Do that
+        once for each leader, because it may only be behind a firewall.
+        """
+        address, stats = self._find_scheduler()
+        holder = "" if stats["role"] == LEADER else stats.get("holder")
+        leader = leader_admin_address(holder)
+        if leader and holder != self._awaited_holder and is_silent(leader):
+            self._awaited_holder = str(holder)
+            self.reporter.busy(f"{leader} does not answer: waiting for a standby to take over")
+            deadline = time.monotonic() + SECONDS
+            while time.monotonic() < deadline and stats.get("phase") == "recovering":
+                time.sleep(RETRY_SECONDS)
+                address, stats = self._find_scheduler()
+        return address, stats
+
     def _find_scheduler(self) -> tuple[str, dict[str, Any]]:
         """Return the address and the /stats of the scheduler that gets the next request."""
         address, stats = self._leader_or_standby()
@@ -292,8 +315,11 @@ class Connection:
 
     def _leader_or_standby(self) -> tuple[str, dict[str, Any]]:
         """Return the address and the /stats of the leader, or else of the first standby."""
-        standbys, failures = [], []
-        for address in self._addresses():
+        standbys = list[tuple[str, dict[str, Any]]]()
+        failures = []
+        for address in silent_last(self._addresses()):
+            if standbys and is_silent(address):
+                continue
             try:
                 stats = self._stats(address)
             except (NoAnswer, Refused) as error:
@@ -317,7 +343,7 @@ class Connection:
         leader_address = leader_admin_address(standby_stats.get("holder"))
         try:
             leader = normalize_addresses(leader_address) if leader_address else ""
-            if not leader:
+            if not leader or is_silent(leader):
                 return None
             if standby.startswith(f"{HTTPS}://"):
                 leader = f"{HTTPS}://{leader}"
@@ -385,12 +411,14 @@ class Connection:
             ) as response:
                 return response.status, response.body(MAX_RESPONSE_BYTES)
         except RequestFailed as error:
-            advice = self._tls_advice(url, error)
+            advice = self._tls_advice(url, error) or _own_name_advice(url, error)
             raise NoAnswer(f"{address} does not answer: {error}{advice}") from None
 
     def _tls_advice(self, url: str, error: RequestFailed) -> str:
         """Return advice if the two sides disagree about TLS, or "" for any other failure."""
         if url.startswith(HTTPS):
+            if "mismatch" in str(error):
+                return "; set -admin to the scheduler's own address, and not to an alias"
             if "certificate is not trusted" in str(error):
                 return f"; {OTHER_CA_ADVICE}"
             # This is OpenSSL's error when the server answers in plain HTTP.
@@ -399,6 +427,16 @@ class Connection:
         if isinstance(error, NotConnected) or not _speaks_tls(url):
             return ""
         return ": it uses HTTPS, so set -admin-ca-file=FILE to the scheduler's -ca-cert-file"
+
+
+def _own_name_advice(url: str, error: RequestFailed) -> str:
+    """Return advice if `url` has this machine's name, which Debian resolves to 127.0.1.1."""
+    with suppress(OSError):
+        if isinstance(error.__cause__, ConnectionRefusedError) and "//127." not in url:
+            host = urlsplit(url).hostname or ""
+            if host_names.addresses(host, 0)[0][-1][0] == "127.0.1.1":
+                return f"; here, {host} is 127.0.1.1: set -admin to the scheduler's IP address"
+    return ""
 
 
 def _speaks_tls(url: str) -> bool:

@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.events import Disconnected
 from etcdmesos.errors import BadUsage
 from tests.adapters.etcd.peers import peer
 from tests.support.admin_stand import HOLDER, TOKEN, Scheduler, scheduler
+from tests.support.name_servers import name_servers
 from tests.support.tls_front import tls_front
 from tests.support.waiting import until
 
@@ -121,6 +122,23 @@ def test_a_tls_mismatch_names_the_flag_to_set_or_omit(
                 ctl.run([f"-admin={address}", "status"], {})
         with pytest.raises(NoAnswer, match="omit -admin-ca-file"):
             ctl.run([f"-admin={leader.address}", f"-admin-ca-file={front.ca_file}", "status"], {})
+
+
+def test_an_alias_that_the_certificate_lacks_does_not_blame_the_ca(leader, tmp_path, monkeypatch):
+    with (
+        tls_front(leader.address, tmp_path, client_cert_optional=True) as front,
+        name_servers(monkeypatch, alias=["127.0.0.1"]),
+        pytest.raises(NoAnswer, match=r"Hostname mismatch[^;]*; set -admin to .* an alias$"),
+    ):
+        ctl.run([f"-admin=alias:{front.port}", f"-admin-ca-file={front.ca_file}", "status"], {})
+
+
+def test_a_refusal_at_debians_address_for_the_own_host_name_is_explained(leader, monkeypatch):
+    with (
+        name_servers(monkeypatch, own=["127.0.1.1"]),
+        pytest.raises(NoAnswer, match=r"refused; here, own is 127\.0\.1\.1: set -admin to"),
+    ):
+        ctl.run([f"-admin={leader.address.replace('127.0.0.1', 'own')}", "status"], {})
 
 
 def test_help_is_the_same_before_and_after_the_command_name(
