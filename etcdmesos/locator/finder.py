@@ -34,6 +34,7 @@ from etcdmesos.locator.known_members import with_announced_changes
 from etcdmesos.locator.lookup_sources import (
     Frameworks,
     SchedulerBusy,
+    SchedulerSilent,
     Sources,
     StillReading,
     read_frameworks,
@@ -205,8 +206,12 @@ class Finder:
         `master_just_read` says whether the Mesos master was read during this lookup.
         """
         untrusted = None
+        asked = set[str]()
         urls = list(dict.fromkeys((*self._target.admin_urls, *self._last_admin_urls)))
-        for url in urls:
+        while urls:
+            # A scheduler that has failed comes last, because it may cost a timeout again.
+            urls.remove(url := min(urls, key=self._retries.has_failed))
+            asked.add(url)
             asked_at = self._clock()
             try:
                 stats = self._scheduler_stats(url)
@@ -223,7 +228,7 @@ class Finder:
                 self._scheduler_errors[url] = f"{url} is a standby"
                 # Follow the standby's pointer, because the next read of the master may be far off.
                 leader_url = _leader_admin_url(url, stats)
-                if leader_url and leader_url not in urls:
+                if leader_url and leader_url not in (*urls, *asked):
                     urls.append(leader_url)
             elif self._is_trusted(announcement):
                 return announcement
@@ -241,7 +246,8 @@ class Finder:
             stats = self._sources.scheduler_stats(url)
         except Unavailable as error:
             now = self._clock()
-            overloaded = isinstance(error, SchedulerBusy) or now >= asked_at + _SLOW_SECONDS
+            is_slow = now >= asked_at + _SLOW_SECONDS and not isinstance(error, SchedulerSilent)
+            overloaded = is_slow or isinstance(error, SchedulerBusy)
             self._retries.record_failure(url, str(error), now, overloaded=overloaded)
             raise
         self._retries.record_answer(url)

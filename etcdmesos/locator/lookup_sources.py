@@ -21,6 +21,10 @@ class SchedulerBusy(Unavailable):
     """The scheduler has refused a request, because it gets too many."""
 
 
+class SchedulerSilent(Unavailable):
+    """The scheduler's machine has not answered the connection, so it may be off."""
+
+
 class Sources(Protocol):
     """Each request raises Unavailable if it fails."""
 

@@ -9,8 +9,8 @@ from etcdmesos.statemachine.asking import exponential_backoff
 
 FIRST_RETRY_SECONDS = 1.0
 MAX_RETRY_SECONDS = 2.0
-"""A refused connection costs nobody anything, and a scheduler that returns announces planned work
-only 5 s ahead."""
+"""A refused or unanswered connection costs a scheduler nothing, and one that returns announces
+planned work only 5 s ahead."""
 MAX_RETRY_SECONDS_IF_OVERLOADED = 16.0
 
 
@@ -27,6 +27,10 @@ class SchedulerRetries:
 
     _random: Random
     _retries: dict[str, _Retry] = field(factory=dict)
+
+    def has_failed(self, url: str) -> bool:
+        """Return whether the last request to `url` has failed."""
+        return url in self._retries
 
     def pending_error(self, url: str, now: float) -> str:
         """Return the last error of `url` if it is too early to ask again, or else ""."""

@@ -8,7 +8,7 @@ import pytest
 
 from etcdmesos.errors import Unavailable
 from etcdmesos.locator.finder import Finder
-from etcdmesos.locator.lookup_sources import SchedulerBusy
+from etcdmesos.locator.lookup_sources import SchedulerBusy, SchedulerSilent
 from etcdmesos.mesos.tasks import TaskState
 from tests.locator.fake_site import ADMIN_URL, FakeSite, member_url
 from tests.locator.make import ID, OTHER_ID, listed, listing
@@ -228,14 +228,20 @@ def time_out(site):
     raise Unavailable("no answer within 2 s")
 
 
+def stay_silent(site):
+    site.now += 2
+    raise SchedulerSilent("no connection within 2 s")
+
+
 @pytest.mark.parametrize(
-    ("error", "shortest", "longest"), [(refuse, 1, 3), (report_overload, 8, 24), (time_out, 8, 26)]
+    ("error", "shortest", "longest"),
+    [(refuse, 1, 3), (stay_silent, 3, 5), (report_overload, 8, 24), (time_out, 8, 26)],
 )
 def test_proxies_back_off_from_an_overloaded_scheduler(error, shortest, longest):
     """`error` makes every request to the scheduler fail.
 
-    `shortest` and `longest` are in seconds.  Retries are about 2 s apart after a refusal, and 16 s
-    after a sign of overload, varied by up to half.  A timeout adds its own 2 s.
+    `shortest` and `longest` are in seconds.  Retries are about 2 s apart if no connection is made,
+    and 16 s after a sign of overload, varied by up to half.  A timeout adds its own 2 s.
     """
     site = CountingSite()
     site.scheduler_error = error

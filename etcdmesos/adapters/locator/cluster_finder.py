@@ -17,7 +17,7 @@ from attrs import define, evolve, field
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import CommonNameRejected, Gateway, GatewayError
 from etcdmesos.adapters.etcd.http import send_request
-from etcdmesos.adapters.http.client import Limits, request
+from etcdmesos.adapters.http.client import Limits, Silent, request
 from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.adapters.locator.background_read import BackgroundRead
 from etcdmesos.adapters.locator.memory_file import MemoryFile
@@ -35,7 +35,7 @@ from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.members import MemberList, bracket_ipv6
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder, LookupTarget
-from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy
+from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy, SchedulerSilent
 from etcdmesos.locator.master_schedule import Random
 from etcdmesos.mesos.master_state import FrameworksParser, StateParser, TasksParser
 from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
@@ -169,7 +169,8 @@ class _NetworkSources:
                     raise error_class(f"{address} answered {response.summary()}")
                 return json.loads(response.body(_MAX_STATS_BYTES))
         except (BadUsage, NotSent, AnswerLost) as error:
-            raise Unavailable(str(error)) from error
+            is_silent = isinstance(error.__cause__, Silent)
+            raise (SchedulerSilent if is_silent else Unavailable)(str(error)) from error
         except (ValueError, RecursionError) as error:
             raise Unavailable(f"the server at {url!r:.200} is not a scheduler") from error
 
