@@ -97,8 +97,8 @@ class Election:
       most half a session timeout after the last response.
     - LeadershipLost: the session has expired, or a session timeout has passed since the last
       successful poll began, even if this process was stalled.  No other scheduler can be elected
-      sooner.  A standby gets this event if ZooKeeper rejects its requests, because nothing else
-      would show that it can never become active.
+      sooner.  A suspended scheduler waits twice as long.  A standby gets this event if ZooKeeper
+      rejects its requests, because nothing else would show that it can never become active.
     - LeaderSeen: another scheduler is active.  This is posted whenever its name changes.
     """
 
@@ -149,8 +149,13 @@ class Election:
 
     @property
     def _leadership_deadline(self) -> float:
-        """Return the earliest time at which ZooKeeper can expire the session."""
-        return self._confirmed_at + self._timeout()
+        """Return the time at which this scheduler gives up, unless ZooKeeper confirms it.
+
+        ZooKeeper can expire the session after one timeout.  A suspended scheduler changes nothing,
+        so it waits for two: if the machine of ZooKeeper's leader is off, the other servers need
+        about 10 s to notice, and then renew every session.
+        """
+        return self._confirmed_at + self._timeout() * (2 if self._suspended else 1)
 
     def _request_timeout(self) -> float:
         """Return the timeout of one request: two poll intervals, or until leadership expires.
@@ -240,7 +245,8 @@ class Election:
 
     def _lose_leadership_if_expired(self, now: float) -> None:
         if self._leading_session is not None and now >= self._leadership_deadline:
-            self._lose_leadership(f"no answer from ZooKeeper for {self._timeout():g} s")
+            seconds = self._leadership_deadline - self._confirmed_at
+            self._lose_leadership(f"no answer from ZooKeeper for {seconds:g} s")
 
     def _lose_leadership(self, reason: str) -> None:
         self._leading_session = None

@@ -108,9 +108,10 @@ class ElectionGroup:
         self._candidates.append(candidate)
         return candidate
 
-    def last_two_events(self) -> list[tuple[str, type[Event]]]:
-        """Return the recipient and type of the last two events."""
-        return [(name, type(event)) for name, event in self.all_events[-2:]]
+    def suspended_before_replaced(self) -> bool:
+        """Return whether "one" stopped making changes before "two" was elected."""
+        events = [(name, type(event)) for name, event in self.all_events]
+        return events.index(("one", LeadershipSuspended)) < events.index(("two", LeadershipGained))
 
     def close(self) -> None:
         for candidate in self._candidates:
@@ -188,7 +189,7 @@ def test_a_killed_or_paused_leader_is_replaced(
             leader.kill()
 
 
-def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(
+def test_a_leader_with_a_frozen_connection_is_suspended_before_another_leads(
     group: ElectionGroup,
 ) -> None:
     """`line` is a contender's relay to ZooKeeper.  `freeze` stops its data, but closes nothing."""
@@ -200,20 +201,20 @@ def test_a_leader_with_a_frozen_connection_steps_down_before_another_leads(
     assert isinstance(first.next_event(), LeadershipSuspended)
     assert isinstance(first.next_event(), LeadershipLost)
     assert second.next_event() == LeadershipGained()
-    assert group.last_two_events() == [("one", LeadershipLost), ("two", LeadershipGained)]
+    assert group.suspended_before_replaced()
     first.line.cut()  # drops the frozen connection, so that "one" can reconnect
     first.line.thaw()
     first.line.mend()
     assert first.next_event() == leader_seen("two")
 
 
-def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeout(
+def test_a_scheduler_is_suspended_in_time_if_zookeeper_shortens_its_session_timeout(
     tmp_path: Path,
 ) -> None:
     """ZooKeeper grants at most 20 ticks, so the requested 30 s become 3 s.
 
-    When its connection freezes, the leader must step down by that timeout, before its successor is
-    elected.
+    When its connection freezes, the leader must be suspended within that timeout, before its
+    successor is elected.
     """
     with real_zookeeper.zookeeper(1, tmp_path / "zk", tick_ms=150) as servers:
         group = ElectionGroup(servers)
@@ -227,7 +228,7 @@ def test_a_scheduler_steps_down_in_time_if_zookeeper_shortens_its_session_timeou
             assert isinstance(first.next_event(), LeadershipSuspended)
             assert isinstance(first.next_event(), LeadershipLost)
             assert second.next_event() == LeadershipGained()
-            assert group.last_two_events() == [("one", LeadershipLost), ("two", LeadershipGained)]
+            assert group.suspended_before_replaced()
         finally:
             group.close()
 
@@ -249,7 +250,7 @@ def test_a_scheduler_keeps_its_own_session_timeout_if_zookeeper_grants_a_longer_
             assert isinstance(first.next_event(), LeadershipSuspended)
             lost = first.next_event()
             assert isinstance(lost, LeadershipLost)
-            assert "no answer from ZooKeeper for 1 s" in lost.reason
+            assert "no answer from ZooKeeper for 2 s" in lost.reason
         finally:
             group.close()
 
@@ -274,7 +275,7 @@ def test_the_leading_scheduler_resumes_after_a_brief_disconnect_from_zookeeper(
 def test_a_leader_whose_session_expired_returns_as_a_standby(group: ElectionGroup) -> None:
     """The leader steps down by its own clock, and rejoins at the end of the queue.
 
-    Its session timeout is 3 s.  `cut` and `mend` break and restore its connection.
+    It waits for two session timeouts of 3 s.  `cut` and `mend` break and restore its connection.
     """
     first = group.add_candidate("one")
     first.next_event()
@@ -282,7 +283,7 @@ def test_a_leader_whose_session_expired_returns_as_a_standby(group: ElectionGrou
     assert isinstance(first.next_event(), LeadershipSuspended)
     lost = first.next_event()
     assert isinstance(lost, LeadershipLost)
-    assert "no answer from ZooKeeper for 3 s" in lost.reason
+    assert "no answer from ZooKeeper for 6 s" in lost.reason
     second = group.add_candidate("two")
     # "two" first sees the old leader if ZooKeeper has not expired that session yet.
     event = second.next_event()

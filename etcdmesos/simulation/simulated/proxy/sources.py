@@ -13,6 +13,7 @@ from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.status import report
 from etcdmesos.errors import Unavailable
 from etcdmesos.etcd.members import MemberList
+from etcdmesos.locator.lookup_sources import SchedulerSilent
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.proxy.routing import Condition, Endpoint
 from etcdmesos.simulation.engine.network import CallFailure, address_of
@@ -42,9 +43,12 @@ class SimulatedSources:
 
     def scheduler_stats(self, url: str) -> Any:
         """Return the body of /stats from the scheduler at `url`.  Raises Unavailable."""
-        if self._proxy.firewalls:
-            self._time_out(SCHEDULER_TIMEOUT)  # always raises
-        self._round_trip(address_of(url)[0], SCHEDULER_TIMEOUT)
+        try:
+            if self._proxy.firewalls:
+                self._time_out(SCHEDULER_TIMEOUT)
+            self._round_trip(address_of(url)[0], SCHEDULER_TIMEOUT)
+        except Unavailable as error:
+            raise SchedulerSilent(str(error)) from error
         # `staging` is an unrelated framework whose cluster has the same name as ours.
         if url in self._proxy.staging.admin_urls:
             return self._proxy.staging.stats()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+import pytest
+
 from etcdmesos.cluster.state.events import (
     LeaderSeen,
     LeadershipGained,
@@ -89,25 +91,25 @@ def test_a_killed_leader_is_replaced_only_after_its_session_expires() -> None:
     assert second.new_events() == [LeadershipGained]
 
 
-def test_a_partitioned_leader_loses_leadership_before_the_standby_gains_it() -> None:
+def test_a_partitioned_leader_is_suspended_before_the_standby_is_elected() -> None:
     """The leader is cut off from ZooKeeper for 8 s, and its session lasts 3 s.
 
-    The loop notes when it first reports the loss, and when the standby gets its first event, which
-    is its election.
+    The loop notes when it is suspended, and when the standby gets its first event, which is its
+    election.
     """
     ensemble, first, second = leader_and_standby()
     ensemble.network.cut(first.host, ADDRESS[0])
-    lost_at = gained_at = None
+    suspended_at = gained_at = None
     events: list[type[Event]] = []
     for _ in range(80):
         ensemble.run(0.1)
         events += first.new_events()
-        lost_at = lost_at or (ensemble.clock.now if LeadershipLost in events else None)
+        suspended_at = suspended_at or (ensemble.clock.now if events else None)
         gained_at = gained_at or (ensemble.clock.now if second.new_events() else None)
     assert events == [LeadershipSuspended, LeadershipLost]
-    assert lost_at is not None
+    assert suspended_at is not None
     assert gained_at is not None
-    assert lost_at <= gained_at
+    assert suspended_at <= gained_at
     ensemble.network.heal(first.host, ADDRESS[0])
     ensemble.run(2.0)
     assert first.new_events() == [LeaderSeen]  # it is now a standby
@@ -123,10 +125,12 @@ def test_the_leading_scheduler_regains_leadership_after_a_short_partition() -> N
     assert second.new_events() == []
 
 
-def test_sessions_survive_a_short_outage_of_all_servers() -> None:
+@pytest.mark.parametrize("seconds", [1.0, 1.2 * SESSION_SECONDS])
+def test_sessions_survive_a_short_outage_of_all_servers(seconds) -> None:
+    """The longer outage is like the wait for a new leader of ZooKeeper, whose machine is off."""
     ensemble, first, second = leader_and_standby()
     ensemble.service.stop_servers()
-    ensemble.run(1.0)
+    ensemble.run(seconds)
     ensemble.service.start_servers()
     ensemble.run(2.0)
     assert first.new_events() == [LeadershipSuspended, LeadershipGained]
