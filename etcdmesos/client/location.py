@@ -50,10 +50,10 @@ class Location:
     """Selects the owner of the backups, if the config does not."""
 
 
-def with_target(connection: Connection, config: RepositoryConfig) -> RepositoryConfig:
-    """Return `config` with the scheduler's backup target, unless it has its own."""
-    if config.backup_url:
-        return config
+def with_target(
+    connection: Connection, config: RepositoryConfig
+) -> tuple[RepositoryConfig, Document]:
+    """Return `config` with the scheduler's backup target, and the status that names it."""
     try:
         status = connection.get("status")
         backups = status["backups"] or {"target": None}
@@ -73,7 +73,7 @@ def with_target(connection: Connection, config: RepositoryConfig) -> RepositoryC
             "with KeysConfig(backup_target=...)"
         )
     config = _with_s3_defaults(config, backups)
-    return evolve(config, backup_url=backups["target"], cluster_name=status["cluster_name"])
+    return evolve(config, backup_url=backups["target"], cluster_name=status["cluster_name"]), status
 
 
 def with_folder(connection: Connection, config: RepositoryConfig, url: str) -> RepositoryConfig:

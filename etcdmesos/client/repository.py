@@ -110,14 +110,14 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     Without a backup URL, ask the scheduler, and wait for its change log to reach `at`.  Only the
     scheduler knows whether anything was written since the last stored segment.
     """
-    uses_scheduler_target = not location.config.backup_url
-    config = with_target(connection, location.config)  # fills in the scheduler's URL in that case
+    config = location.config
     now = time.time()  # noqa: TID251
     status: Document = {}
     # Several frameworks can share a folder, so select whose backups to use.
     owner_filter = location.request or Request(owner=config.framework_name)
-    if uses_scheduler_target:
-        status = connection.get("status") if at is None else await_log(connection, at)
+    if not config.backup_url:
+        config, status = with_target(connection, config)
+        status = status if at is None else await_log(connection, at)
         owner_filter = own_backups_request(status)
     repository = open_repository(config)
     view = RepositoryView(repository.catalogue(), repository.log)
