@@ -237,8 +237,10 @@ def keys_to_write(
             yield difference
 
 
-def transaction_batches(keys: Iterable[Difference]) -> Iterator[list[Difference]]:
-    """Group `keys` into batches that each fit into one etcd transaction."""
+def batches(
+    keys: Iterable[Difference], max_keys: int = BATCH_KEYS, max_bytes: int = BATCH_BYTES
+) -> Iterator[list[Difference]]:
+    """Group `keys` into batches, which by default each fit into one etcd transaction."""
     batch: list[Difference] = []
     batch_bytes = 0
     for difference in keys:
@@ -249,7 +251,7 @@ def transaction_batches(keys: Iterable[Difference]) -> Iterator[list[Difference]
             for entry in (difference.in_backup, difference.in_cluster)
             if entry is not None
         )
-        batch_is_full = len(batch) == BATCH_KEYS or batch_bytes + value_bytes > BATCH_BYTES
+        batch_is_full = len(batch) == max_keys or batch_bytes + value_bytes > max_bytes
         if batch and batch_is_full:
             yield batch
             batch = []

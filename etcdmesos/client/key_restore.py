@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from attrs import evolve, frozen
@@ -80,7 +80,7 @@ def plan_key_restore(
     )
     config, moment = config or KeysConfig(), parse_moment(at)
     keys = key_client(client.status(), config)
-    with source_snapshot(client.connection, config, source, moment) as snapshot:
+    with closing(keys), source_snapshot(client.connection, config, source, moment) as snapshot:
         yield KeyRestorePlan(client.connection, keys, source, snapshot, options)
 
 

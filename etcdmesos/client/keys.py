@@ -31,7 +31,7 @@ REQUEST_SECONDS = 10.0
 RETRY_ADVICE = "; repeat the command for the remaining keys"
 
 OnProgress = Callable[[int, int], None]
-"""Called after each transaction, with the numbers of keys compared and written so far."""
+"""Called after each batch of writes, with the numbers of keys compared and written so far."""
 
 
 @frozen(kw_only=True, slots=False)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from copy import deepcopy
 from pathlib import Path
 
@@ -85,11 +85,12 @@ def plan_lost_writes(
     config, status = config or KeysConfig(), client.status()
     leftover = _choose_former_member(status.document.get("leftovers", []), member)
     cluster = key_client(status, config)
-    with (
+    fetch = (
         local_snapshot(Path(snapshot), config)
         if snapshot
         else _fetch(client.connection, leftover, config)
-    ) as path:
+    )
+    with closing(cluster), fetch as path:
         yield LostWritesPlan(
             member=leftover["member"],
             base_revision=leftover["base_revision"],
@@ -188,28 +189,22 @@ class LostWritesPlan:
     def _selected_writes(self, database: Database) -> Iterator[comparison.LostWrite]:
         """Yield the lost writes in `database` to the chosen keys, or else to the chosen prefix."""
         if self._keys is None:
-            yield from self._writes_with_prefix(database, self._prefix)
-            return
-        for key in sorted(self._keys):
-            # A key sorts before all other keys that begin with it.
-            first = next(self._writes_with_prefix(database, key), None)
-            if first is not None and first.difference.key == key:
-                yield first
-            else:
-                self._reporter.warning(
-                    f"{self.member} has no write to {key_text(key)} that this cluster lacks"
-                )
-
-    def _writes_with_prefix(
-        self, database: Database, prefix: bytes
-    ) -> Iterator[comparison.LostWrite]:
-        """Return the former member's writes to keys with `prefix` that the cluster lacks."""
-        # The member has nothing newer than the cluster's starting point.  Keys that it lacks came
-        # from the change log, and must not be mistaken for deletions.
-        if database.facts.revision <= self.base_revision:
-            return iter(())
-        former, current = database.newest(prefix), self._cluster.read_prefix(prefix)
-        return comparison.lost_writes(former, current, self.base_revision)
+            former, current = database.newest(self._prefix), self._cluster.read_prefix(self._prefix)
+        else:
+            shared = os.path.commonprefix(list(self._keys)) or b""  # noqa: RUF071
+            former = (entry for entry in database.newest(shared) if entry.key in self._keys)
+            current = self._cluster.read_keys(self._keys - {b""})  # etcd has no empty key
+        not_lost = set(self._keys or ())
+        # Otherwise, the member has nothing newer than the cluster's starting point.  Keys that it
+        # lacks came from the change log, and must not be mistaken for deletions.
+        if database.facts.revision > self.base_revision:
+            for lost in comparison.lost_writes(former, current, self.base_revision):
+                not_lost.discard(lost.difference.key)
+                yield lost
+        for key in sorted(not_lost):
+            self._reporter.warning(
+                f"{self.member} has no write to {key_text(key)} that this cluster lacks"
+            )
 
 
 def _to_lost_write(lost: comparison.LostWrite) -> LostWrite:

@@ -20,6 +20,8 @@ import pytest
 
 from etcdmesos import discovery
 from etcdmesos.adapters.etcd import grpc_call
+from etcdmesos.adapters.etcd.gateway import Gateway
+from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.adapters.mesos.master_detection import FixedMaster, ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import MasterReader
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
@@ -268,6 +270,13 @@ def library_client(site: Site) -> Use:
     return partial(site.enter_context(closing(client)).get, "key")
 
 
+def key_client(site: Site) -> Use:
+    """Key restores, lost writes and the preview of a restore use this client."""
+    members = [Gateway(f"http://{address}", 10) for address in site.addresses(site.member)]
+    keys = site.enter_context(closing(KeyClient(members)))
+    return lambda: list(keys.read_prefix(b""))
+
+
 def member_name(site: Site) -> Use:
     """Snapshots and the change log use this client."""
     url, method = f"http://{site.name(site.member)}", "/etcdserverpb.Maintenance/Status"
@@ -313,6 +322,7 @@ CLIENTS = {
     lookup_at_schedulers: ("off",),
     lookup_at_members: ("off",),
     library_client: ("off", "slow"),
+    key_client: ("off", "slow"),
     member_name: ("off", "slow"),
     namenodes: ("off", "slow"),
     namenode_in_use: ("off",),

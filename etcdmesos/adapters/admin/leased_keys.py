@@ -89,6 +89,7 @@ class LeasedKeys:
         except (EtcdMesosError, OSError) as error:
             raise Refused(502, str(error)) from None
         finally:
+            keys.close()
             self._comparison_lock.release()
         dry_run = dry_run_of_restore(
             model, restore["source"], over_living=True, now=now, at=source.at
@@ -127,7 +128,7 @@ class LeasedKeys:
                     database.newest(b""), cluster, without_leased=without_leased
                 )
         lock_warning = (
-            two_lock_holders_warning(leases.read_ttls(keys.granted_ttl)) if without_leased else ""
+            two_lock_holders_warning(leases.read_ttls(keys.granted_ttls)) if without_leased else ""
         )
         # These warnings need the fetched snapshot, so the restore's dry run may lack them.
         warnings = (
@@ -156,16 +157,16 @@ class ClusterLeases:
                 self._first_keys.setdefault(entry.lease, entry.key)
             yield entry
 
-    def read_ttls(self, read_ttl: Callable[[int], int]) -> dict[bytes, int] | None:
+    def read_ttls(self, read: Callable[[Iterable[int]], Iterable[int]]) -> dict[bytes, int] | None:
         """Return each lease's TTL by its first key, or None if there are too many to read."""
         if len(self._first_keys) > MAX_LEASES:
             return None
         deadline = time.monotonic() + TTL_SECONDS
         ttls = {}
-        for lease, key in self._first_keys.items():
+        for key, ttl in zip(self._first_keys.values(), read(self._first_keys), strict=True):
             if time.monotonic() > deadline:
                 return None
-            ttls[key] = read_ttl(lease)
+            ttls[key] = ttl
         return ttls
 
 

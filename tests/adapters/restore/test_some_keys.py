@@ -10,11 +10,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
+from etcdmesos.adapters.etcd import keys as etcd_keys
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd.keys import KeyClient, put_back
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.backups import keys as backup_keys
 from etcdmesos.backups.keys import Difference, Entry, KeyRestoreOptions, Kind
 from etcdmesos.etcd import paging
 from tests.support.real_etcd import REQUEST_TIMEOUT, enable_users, etcd_cluster, etcdctl
@@ -34,10 +34,11 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture
 def keys(cluster):
-    """Delete all keys, and return a client."""
+    """Delete all keys, and yield a client."""
     url = cluster.members[0].client_url
     etcdctl(VERSION, url, "del", "", "--prefix")
-    return KeyClient([Gateway(url, REQUEST_TIMEOUT)])
+    with closing(KeyClient([Gateway(url, REQUEST_TIMEOUT)])) as client:
+        yield client
 
 
 def entries(texts, lease=0):
@@ -96,7 +97,8 @@ def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
     keys.
     """
     monkeypatch.setattr(paging, "PAGE_KEYS", 10)
-    monkeypatch.setattr(backup_keys, "BATCH_KEYS", 5)
+    monkeypatch.setattr(paging, "ROUND_PAGES", 1)
+    monkeypatch.setattr(etcd_keys, "CONCURRENT_KEYS", 5)
     backup = {f"/{n:03}": "old" for n in range(40)}
     create_keys(keys, dict.fromkeys(backup, "new"))
     original_put_back = keys.put_back
@@ -259,13 +261,13 @@ def test_reading_and_restoring_large_values_keeps_etcds_responses_near_the_page_
 def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
     """A large page may be what killed the previous member.
 
-    The first relay dies after four responses.  The second one's first response has one 10 KB value.
+    The first relay dies after two responses.  The second one's first response has one 10 KB value.
     """
     texts = {f"/{n:03}": "x" * 10_000 for n in range(40)}
     create_keys(keys, texts)
     member = cluster.members[0].client_url
     with (
-        recording_relay(member, max_responses=4) as (dying, _),
+        recording_relay(member, max_responses=2) as (dying, _),
         recording_relay(member) as (other, sizes),
     ):
         assert (
@@ -278,7 +280,7 @@ def test_reading_keys_resumes_with_a_small_page_after_a_failover(keys, cluster):
 
 
 def test_reading_a_prefix_in_many_small_ranges_misses_no_key(keys, monkeypatch):
-    monkeypatch.setattr(paging, "RANGE_KEYS", 3)
+    monkeypatch.setattr(paging, "PAGE_KEYS", 3)
     texts = {f"/{n * 7}": "" for n in range(200)}
     # "0" is the first key after the prefix "/".
     create_keys(keys, {**texts, "0": "outside"})

@@ -69,7 +69,7 @@ def warning_for_ttls(*ttls):
     locks = [Entry(key=b"lock\n%d" % lease, value=b"", lease=lease) for lease in by_lease]
     leases = ClusterLeases()
     assert list(leases.collect([PLAIN, *locks])) == [PLAIN, *locks]
-    return two_lock_holders_warning(leases.read_ttls(by_lease.__getitem__))
+    return two_lock_holders_warning(leases.read_ttls(lambda ids: map(by_lease.get, ids)))
 
 
 def test_the_warning_never_understates_how_long_a_lock_may_have_two_holders():
