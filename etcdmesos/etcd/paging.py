@@ -1,7 +1,7 @@
 """Reads many keys in few round trips, without a response that exhausts a member's memory.
 
 etcd builds a whole response in memory, several times over for JSON, and can limit it only by the
-number of keys.  It loads the values even for `keys_only`.  Large values may follow small ones
+number of keys.  It loads the values even to return only keys.  Large values may follow small ones
 without warning, so a page must have few keys.  To save round trips, many pages are requested at
 once, which requires a guess where each begins.  A wrong guess costs a request, but never a key.
 """

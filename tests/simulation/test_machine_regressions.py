@@ -154,3 +154,27 @@ def test_a_restore_to_a_time_at_which_the_log_was_catching_up_states_its_real_ti
     state.cause_recovery(fault=("EverybodyKilled", 18662, 15.0), saves=None)
     state.cause_recovery(fault=("RecordLost", 405, 4.0), saves=None)
     state.teardown()
+
+
+def test_a_restore_that_is_reverted_leaves_no_member_waiting_to_be_added():
+    """The seed of a reseed dies while a learner is being added, and a restore begins.
+
+    The seed's data then turns up, so it restarts, and the cluster must grow to its full size.
+    """
+    state = ClusterMachine()
+    state.start(
+        options={
+            "spare_agents": 2,
+            "elected": True,
+            "volume_size": 1024.0,
+            "etcd_user": True,
+            "compare_interval": 60.0,
+            "seed": 210,
+        }
+    )
+    state.inject(fault=("MajorityLosesPower", 135, 60.0), wait=0.3)
+    state.inject(fault=("JoinerKilled", 47102, 4.0), wait=10.0)
+    state.inject(fault=("AgentPaused", 3388, 60.0), wait=10.0)
+    state.inject(fault=("TargetFailsRestore", 7950, 15.0), wait=40.0)
+    state.teardown()
+    assert schedule.healthy(state.world)

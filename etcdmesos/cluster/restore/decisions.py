@@ -28,7 +28,7 @@ from etcdmesos.cluster.state.model import (
 )
 from etcdmesos.cluster.state.observations import NEVER_PROBED
 from etcdmesos.cluster.state.placement import Placement
-from etcdmesos.cluster.state.record import Member, Origin
+from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.restore import (
     Restore,
     RestorePoint,
@@ -199,12 +199,12 @@ def refuse_backup(context: Context) -> Context:
 
 def revert_restore(context: Context) -> Context:
     """Remove the restore from the record, and make the lost members the members again."""
-    context = context.update_record(
-        restore=None, members=context.model.record.lost_members, lost_members=()
-    )
+    # The restore has cancelled the addition of a member that was not launched yet.
+    members = tuple(m for m in context.model.record.lost_members if m.step is not Step.ADDING)
+    context = context.update_record(restore=None, members=members, lost_members=())
     # Mesos was not asked about these members' tasks during the restore, so use their saved exits.
     tasks = {**saved_final_statuses(context.model.record), **context.model.tasks}
-    return context.update(tasks=tasks, restore_view=RestoreView())
+    return context.update(tasks=tasks, restore_view=RestoreView(), placements={})
 
 
 def defer_restore(context: Context) -> Context:
