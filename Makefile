@@ -27,6 +27,9 @@ PYTEST_FLAGS ?=
 # Tests that run at once; `auto` follows from the cores and the memory.
 TEST_JOBS ?= auto
 
+# For `make test-hosts`: the checkout whose product is installed.  Run `make` there first.
+TREE ?= .
+
 # For `make test-slow`.
 NEW_EXAMPLES = HYPOTHESIS_PROFILE=fresh .venv/bin/pytest -n $(TEST_JOBS) -m 'hypothesis and not long'
 
@@ -161,6 +164,11 @@ test-apps: all etcd mesos zookeeper ## run kube-apiserver, Patroni, etcd's Go cl
 	@$(PYTHON) packaging/debian.py ip nft
 	@for app in kubernetes postgresql patroni go-client hdfs; do .venv/bin/python tests/downloads $$app >/dev/null || exit; done
 	@for auth in $(or $(AUTH),off on); do AUTH=$$auth .venv/bin/python -m tests.apps.run $(PYTEST_FLAGS) || exit; done
+
+.PHONY: test-hosts
+test-hosts: all etcd mesos swift ## install by the manual on machines in three zones, and run failures there; needs root (TREE= PYTEST_FLAGS=)
+	@$(PYTHON) packaging/debian.py ip nft debootstrap gcc
+	@exec .venv/bin/python -m tests.hosts.run "$(TREE)" $(PYTEST_FLAGS)
 
 .PHONY: chaos
 chaos: all etcd mesos zookeeper ## inject faults into a real cluster and check what its clients see (MINUTES= SEED= FLIP=no)

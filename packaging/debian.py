@@ -153,12 +153,18 @@ PROGRAMS = {
     "strace": "strace",
 }
 """The Debian package that provides each program."""
+ON_REQUEST = {
+    # For the machines of `make test-hosts`.
+    "debootstrap": "debootstrap",
+    "gcc": "gcc",
+}
+"""Like PROGRAMS, but installed only if an argument names them."""
 
 
 def main() -> int:
     """Install the missing programs.  A failure only prints a line, as their tests are skipped."""
     wanted = sys.argv[1:] or list(PROGRAMS)
-    missing = [PROGRAMS[program] for program in wanted if not shutil.which(program)]
+    missing = [(PROGRAMS | ON_REQUEST)[program] for program in wanted if not shutil.which(program)]
     try:
         if missing:
             print_stderr(f"tests: installing Debian's {', '.join(missing)}")

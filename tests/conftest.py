@@ -25,8 +25,8 @@ pytest_plugins = [
     f"tests.support.{name}"
     for name in ("fetching", "flaky", "failures", "suites", "costs", "parallel")
 ]
-# `make test-apps` runs this folder by name.
-collect_ignore = ["apps"]
+# `make test-apps` and `make test-hosts` run these folders by name.
+collect_ignore = ["apps", "hosts"]
 
 # As in the scheduler.  gRPC would restart its threads in a forked child, which can abort it.
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"

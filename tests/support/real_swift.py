@@ -25,10 +25,11 @@ KEY = "etcd:backup"
 SECRET = "planted-s3-secret"
 BUCKET = "backups"
 
-_KINDS = ("object", "container", "account")
-_PROXY_CONFIG = """\
+KINDS = ("object", "container", "account")
+HASH_CONFIG = "[swift-hash]\nswift_hash_path_suffix = a\nswift_hash_path_prefix = b\n"
+PROXY_CONFIG = """\
 [DEFAULT]
-bind_ip = 127.0.0.1
+bind_ip = {host}
 bind_port = {port}
 workers = 0
 swift_dir = {folder}
@@ -65,7 +66,7 @@ use = egg:swift#versioned_writes
 [filter:symlink]
 use = egg:swift#symlink
 """
-_STORE_CONFIG = """\
+STORE_CONFIG = """\
 [DEFAULT]
 bind_ip = 127.0.0.1
 bind_port = {port}
@@ -93,7 +94,7 @@ class SwiftServer:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.ports = {kind: free_port() for kind in (*_KINDS, "proxy")}
+        self.ports = {kind: free_port() for kind in (*KINDS, "proxy")}
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
     @property
@@ -104,13 +105,12 @@ class SwiftServer:
         """Configure and start Swift, and wait until it answers."""
         programs = _bin()
         (self.folder / "store" / "d1").mkdir(parents=True)
-        hashes = "[swift-hash]\nswift_hash_path_suffix = a\nswift_hash_path_prefix = b\n"
-        (self.folder / "swift.conf").write_text(hashes)
+        (self.folder / "swift.conf").write_text(HASH_CONFIG)
         user = subprocess.check_output(["id", "-un"], text=True).strip()
-        for kind in _KINDS:
+        for kind in KINDS:
             self._build_ring(programs, kind)
-            self._write_config(kind, _STORE_CONFIG, user=user, kind=kind)
-        self._write_config("proxy", _PROXY_CONFIG, user=user, secret=SECRET)
+            self._write_config(kind, STORE_CONFIG, user=user, kind=kind)
+        self._write_config("proxy", PROXY_CONFIG, user=user, secret=SECRET, host="127.0.0.1")
         for kind in self.ports:
             # setpriv asks the kernel to kill it if the test's process dies without clean-up.
             command = ["setpriv", "--pdeathsig", "KILL", str(programs / f"swift-{kind}-server")]

@@ -1,0 +1,108 @@
+"""Gives each story a healthy cluster, and checks the ledger and the firewalls after it.
+
+Stories share one installation, because it takes minutes.  After a failure, the logs are saved, and
+the next story gets new machines.
+"""
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, suppress
+
+import pytest
+
+from tests.hosts.bed import Bed, running_bed
+from tests.hosts.cluster import Cluster, NoActiveScheduler
+from tests.hosts.folders import FAILURES
+from tests.hosts.run import is_isolated
+from tests.hosts.shell import report, write_file
+
+FAILED = pytest.StashKey[bool]()
+
+
+class SharedBed:
+    """The machines and the cluster that are in use.  Each is created when a story needs it."""
+
+    def __init__(self) -> None:
+        self.bed: Bed | None = None
+        self.cluster: Cluster | None = None
+        self._stack = ExitStack()
+
+    def boot(self) -> Bed:
+        self.bed = self.bed or self._stack.enter_context(running_bed())
+        return self.bed
+
+    def install(self) -> Cluster:
+        self.cluster = self.cluster or Cluster(self.boot())
+        return self.cluster
+
+    def save_logs(self, story: str) -> None:
+        folder = FAILURES / story
+        if self.cluster:
+            with suppress(NoActiveScheduler):
+                write_file(folder / "status.json", json.dumps(self.cluster.status(), indent=2))
+        if self.bed:
+            self.bed.save_logs(folder)
+            report(f"the logs are in {folder}; firewalls dropped: {self.bed.take_dropped()}")
+
+    def discard(self) -> None:
+        self.bed = None
+        self.cluster = None
+        self._stack.close()
+
+
+@pytest.fixture(scope="session")
+def _session_bed() -> Iterator[SharedBed]:
+    if not is_isolated():
+        pytest.fail("these stories need their own namespaces: run `make test-hosts`", pytrace=False)
+    shared = SharedBed()
+    yield shared
+    shared.discard()
+
+
+@pytest.fixture
+def shared_bed(_session_bed: SharedBed, request: pytest.FixtureRequest) -> Iterator[SharedBed]:
+    """Yield the shared bed.  A story that cannot leave it healthy calls `discard` on it."""
+    print()
+    yield _session_bed
+    if request.node.stash.get(FAILED, False):
+        try:
+            _session_bed.save_logs(request.node.name)
+        finally:
+            _session_bed.discard()
+
+
+@pytest.fixture
+def cluster(shared_bed: SharedBed) -> Cluster:
+    installed = shared_bed.install()
+    installed.wait_until_healthy()
+    return installed
+
+
+@pytest.fixture
+def bed(cluster: Cluster) -> Bed:
+    return cluster.bed
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item):
+    """Run the checks that end every story, as a part of the story."""
+    started_at = time.time()
+    result = yield
+    if cluster := item.funcargs["shared_bed"].cluster:
+        cluster.wait_until_healthy()
+        assert cluster.ledger.missing() == [], "acknowledged writes are missing"
+        assert cluster.bed.take_dropped() == [], "the manual's table of ports lacks these"
+        report(
+            f"all {len(cluster.ledger.acknowledged())} acknowledged writes are there;"
+            f" the story's longest pause was {cluster.ledger.longest_pause(started_at):.1f} s"
+        )
+    return result
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item):
+    outcome = yield
+    if outcome.failed:
+        item.stash[FAILED] = True
+    return outcome

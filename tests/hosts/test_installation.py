@@ -1,0 +1,39 @@
+"""The production page gives a working cluster, behind firewalls that follow the manual."""
+
+import pytest
+
+from tests.hosts.layout import ZONES, Role
+from tests.hosts.ledger import call_etcd, encode
+from tests.hosts.shell import CommandFailed
+
+
+def test_the_production_page_installs_a_cluster_in_three_zones(cluster, bed):
+    """The fixture has run the page's commands.  These are the results that the page promises."""
+    assert cluster.member_zones() == list(ZONES)
+    member = min(cluster.serving_members())
+    for machine in (*bed.with_role(Role.SCHEDULER), bed["laptop"]):
+        status = cluster.ctl("status", on=machine)
+        assert all(words in status for words in ("healthy", "TLS on", "Standby:")), status
+        assert member in cluster.ctl(f"logs {member}", on=machine)
+    for command in ("clusters", "changes -prefix=/ledger/ -since=1m", "report"):
+        cluster.ctl(command, on=bed["node2"])
+
+
+def test_the_machines_have_only_what_their_role_needs(bed):
+    for machine in bed.machines:
+        assert machine.run("hostname").strip() == machine.name
+        assert machine.run("ip route show default; ip -6 route show default") == ""
+        assert "AWS_EC2_METADATA_DISABLED=true" in machine.run("systemctl show-environment")
+    for machine in (*bed.with_role(Role.AGENT), bed["laptop"]):
+        assert machine.run("compgen -c python || true; getent passwd etcd-mesos || true") == ""
+
+
+def test_the_bed_notices_a_dropped_packet_and_a_missing_write(cluster, bed):
+    with pytest.raises(CommandFailed, match="status 28"):  # curl has timed out
+        bed["laptop"].run("curl -sS --max-time 1 node1:12300")
+    assert bed.take_dropped() == ["laptop -> node1:12300/tcp"]
+
+    key = min(cluster.ledger.acknowledged())
+    call_etcd(bed["app1"], "kv/deleterange", {"key": encode(key)})
+    assert cluster.ledger.missing() == [key]
+    call_etcd(bed["app1"], "kv/put", {"key": encode(key), "value": encode(key)})
