@@ -94,9 +94,8 @@ def running_bed() -> Iterator[Bed]:
         stack.callback(remove_cgroup, CGROUP)
         bed = Bed(Network(), [])
         stack.callback(bed.network.close)
-        for host in HOSTS:
-            bed.machines.append(Machine(host))
-            stack.callback(bed.machines[-1].delete)
+        stack.callback(in_parallel, Machine.delete, bed.machines)
+        bed.machines.extend(map(Machine, HOSTS))
         stack.callback(lambda: bed.power_off([one for one in bed.machines if one.is_on]))
         bed.power_on(bed.machines)
         yield bed
