@@ -99,15 +99,20 @@ def _configure_agent(host: Host, root: Path) -> None:
     flags = _environment(
         MESOS_LAUNCHER_DIR="/opt/mesos/bin",
         MESOS_LAUNCHER="posix",
-        # A reboot must clear this folder, or the agent mistakes a new process for an executor.
-        MESOS_RUNTIME_DIR="/run/mesos",
         MESOS_CONTAINERIZERS="mesos",
         MESOS_ISOLATION="posix/cpu,posix/mem,filesystem/posix",
         MESOS_SYSTEMD_ENABLE_SUPPORT="false",
         MESOS_RESOURCES="cpus:2;mem:4096;disk:12288;ports:[31000-32000]",
     )
+    # The library puts the agent's runtime folder into its work folder.  A reboot must clear it, as
+    # it does for mesos-agent.  Otherwise the agent waits for any process with a former executor's
+    # PID, and reports the task as running.
+    runtime = root / "var/lib/mesos/agents/0/run"
+    runtime.parent.mkdir(parents=True)
+    runtime.symlink_to("/run/mesos")
     # Executors outlive a restart of their agent.
-    settings = [*_mesos_settings(host, 5051), *flags, "KillMode=process"]
+    unit = ("KillMode=process", "RuntimeDirectory=mesos", "RuntimeDirectoryPreserve=yes")
+    settings = [*_mesos_settings(host, 5051), *flags, *unit]
     add_service(root, "mesos-agent", f"{_MESOSD} agent {MASTER_URL}", *settings)
 
 
