@@ -156,7 +156,7 @@ PROGRAMS = {
 ON_REQUEST = {
     # For the machines of `make test-hosts`.
     "debootstrap": "debootstrap",
-    "gcc": "gcc",
+    "gcc": "build-essential",
 }
 """Like PROGRAMS, but installed only if an argument names them."""
 

@@ -91,10 +91,11 @@ def pytest_runtest_call(item: pytest.Item):
     result = yield
     if cluster := item.funcargs["shared_bed"].cluster:
         cluster.wait_until_healthy()
+        acknowledged = len(cluster.ledger.acknowledged())
         assert cluster.ledger.missing() == [], "acknowledged writes are missing"
         assert cluster.bed.take_dropped() == [], "the manual's table of ports lacks these"
         report(
-            f"all {len(cluster.ledger.acknowledged())} acknowledged writes are there;"
+            f"all {acknowledged} acknowledged writes are there;"
             f" the story's longest pause was {cluster.ledger.longest_pause(started_at):.1f} s"
         )
     return result

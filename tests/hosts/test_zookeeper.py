@@ -18,8 +18,7 @@ def test_each_zookeeper_server_is_switched_off_in_turn(cluster, bed):
     for server in bed.with_role(Role.ZOOKEEPER):
         report(f"ZooKeeper's leader is {infrastructure.wait_for_zookeeper(bed)}")
         bed.power_off([server])
-        # Without a leader, ZooKeeper serves no client, however well that behaves.
-        infrastructure.wait_for_zookeeper(bed)
+        # One of the servers is the leader.  The first command must then outlast the election.
         deadline = time.monotonic() + OUTAGE_SECONDS
         while time.monotonic() < deadline:
             for node in bed.with_role(Role.SCHEDULER):
