@@ -62,4 +62,5 @@ def wait_for(condition: Callable[[], Any], what: str, seconds: float = TIMEOUT_S
 
 def report(text: str) -> None:
     """Print a step of a story, with the time that the machines' journals use."""
-    print(time.strftime("%H:%M:%S", time.gmtime()), text, flush=True)
+    # A single write keeps the lines of several threads apart.
+    print(f"{time.strftime('%H:%M:%S', time.gmtime())} {text}\n", end="", flush=True)
