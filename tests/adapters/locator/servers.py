@@ -26,11 +26,13 @@ class Server(ScriptedMaster):
         self.on_get = self._answer
 
     def _answer(self, peer: Peer) -> None:
+        # Without this header, a client may reuse the connection just before it is closed.
+        closing = "Connection: close"
         if peer.request.path in self.bodies:
             body = json.dumps(self.bodies[peer.request.path]).encode()
-            peer.answer("200 OK", body, "Content-Type: application/json")
+            peer.answer("200 OK", body, "Content-Type: application/json", closing)
         else:
-            peer.answer("404 Not Found", b"404 Not Found.")
+            peer.answer("404 Not Found", b"404 Not Found.", closing)
 
     @property
     def asked(self) -> list[str]:
