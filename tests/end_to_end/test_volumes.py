@@ -45,7 +45,7 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
 
     With VOLUME_FLAGS, each new member gets one.  A replacement or an uninstall destroys the volume,
     but does not wait for an agent that is marked gone.  The last agent is statically reserved, and
-    gets etcd-4 and etcd-6.
+    gets etcd-4.  After that, a member has failed on both free agents, so either may get etcd-5.
     """
     with (
         mesos(tmp_path, agents=4, of_agent={3: {"default_role": "etcd"}}) as apache_mesos,
@@ -76,11 +76,12 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
         until(lambda: "etcd-5" in member_names(scheduler), "the member is replaced")
         wait_until_healthy(scheduler)
         until(lambda: volume_states(stand) == {"etcd-5": "in use"}, "its volume is destroyed")
-        # This agent has reserved 512 MB for the volume and 256 MB for the sandbox.
-        assert list(members_disk(apache_mesos).values()) == [768]
+        (fifth,) = (m for m in scheduler.stats()["members"] if m["name"] == "etcd-5")
+        # Beside the volume's 512 MB, a dynamic reservation has 256 MB for the sandbox.
+        reserved = 512 if fifth["hostname"] == "127.0.0.14" else 768
+        assert members_disk(apache_mesos) == {fifth["hostname"]: reserved}
 
-        (lost,) = (m["slaveID"] for m in scheduler.stats()["members"] if m["name"] == "etcd-5")
-        drain(apache_mesos.master.address, lost, mark_gone=True)
+        drain(apache_mesos.master.address, fifth["slaveID"], mark_gone=True)
         until(
             lambda: volume_states(stand) == {"etcd-6": "in use"},
             "its volume is gone with its agent",
