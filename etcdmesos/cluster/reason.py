@@ -648,6 +648,7 @@ class Code(enum.Enum):
 
     # Replacements and rollouts
     MEMBER_CORRUPT = "the data of {member} differs from that of the others"
+    MEMBER_IS_ABANDONED_SEED = "{member} has the seed of an abandoned reseed, with clients' writes"
     MEMBER_NOT_IN_QUORUM = "{member} was not part of the quorum for {seconds:g} s"
     MEMBER_TIMEOUT = "{member} was unreachable for {seconds:g} s"
     MEMBER_START_TIMEOUT = "{member} did not serve within {seconds:g} s"

@@ -13,6 +13,7 @@ from etcdmesos.config.field_types import check_types, check_values
 from etcdmesos.errors import BadUsage
 from etcdmesos.executor.settings import Settings
 from etcdmesos.protocol.orders import TOOL_VARIABLE, Tool
+from etcdmesos.protocol.seed_note import LOST_CLUSTER_VARIABLE
 
 _IDENTITY_VARIABLES = ("MESOS_FRAMEWORK_ID", "MESOS_EXECUTOR_ID", "MESOS_DIRECTORY")
 _REQUIRED_VARIABLES = ("MESOS_AGENT_ENDPOINT", *_IDENTITY_VARIABLES)
@@ -59,5 +60,6 @@ def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Set
         checkpoint=environment.get("MESOS_CHECKPOINT") == "1",
         serve_when_drained=config.serve_when_drained,
         tool=Tool.parse(environment.get(TOOL_VARIABLE, "")),
+        lost_cluster_id=environment.get(LOST_CLUSTER_VARIABLE, ""),
         **durations,
     )

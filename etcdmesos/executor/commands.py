@@ -314,6 +314,8 @@ class RestoreSeed(Paced):
     token: str
     bump_revision: int
     room: Room = Room()
+    lost_cluster_id: str = ""
+    """The cluster that a restore replaces.  The member has none of its data."""
 
 
 @frozen(kw_only=True)
@@ -321,7 +323,8 @@ class PutBack(Paced):
     """Undo a complete or partial RestoreSeed.
 
     The seed's data is moved to `failed`, and the original data is moved back from `aside`.
-    CommandDone means that the data is as it was before.
+    CommandDone means that the data is as it was before.  If clients have written to the seed, the
+    command changes nothing, and fails with SEED_HAS_WRITES.
     """
 
     data_directory: str
@@ -329,6 +332,10 @@ class PutBack(Paced):
     failed: str
     remove: tuple[str, ...]
     """The failed seeds of earlier attempts that can be deleted."""
+    gives_up_writes: bool = False
+
+
+SEED_HAS_WRITES = "clients have written to the seed"
 
 
 @frozen(kw_only=True)

@@ -274,6 +274,8 @@ class Reseed:
     """The member before it was seeded.  None while its own data is in place."""
     must_undo_seed: bool = False
     """Whether the seed's data must be set aside, and the member's original data moved back."""
+    gives_up_writes: bool = False
+    """Whether the operator wants that even if clients have written to the seed."""
     undo_failed: bool = False
     """Whether that has failed.  The next reseed command causes a retry."""
     failed: str = ""
@@ -374,6 +376,10 @@ class Model(Stateful):
     it."""
     incoming_requested: bool = False
     """Whether it asked for the size of an incoming snapshot, which they cannot decode either."""
+    seed_note_epoch: int | None = None
+    """The epoch of the last scheduler that asked for the seed's note, and so can decode it."""
+    seed_note_requested: bool = False
+    """Whether the last DescribeCopy came from that scheduler."""
     copy_report_due: bool = False
     """Whether a scheduler waits for a CopyReport."""
     fetch_tool_at: float | None = None

@@ -96,8 +96,11 @@ def handle_message(context: Context) -> Context:
         return context.update(log_message=f"ignored a command for another task, {command.task_id}")
     # These two do not touch the data, so they are answered whatever their epoch is.
     if isinstance(command, DescribeCopy):
+        seed_note_epoch = command.epoch if command.with_seed_note else model.seed_note_epoch
         return context.update(
             copy_report_due=True,
+            seed_note_epoch=seed_note_epoch,
+            seed_note_requested=seed_note_epoch == command.epoch,
             members_requested=command.with_members,
             incoming_requested=command.with_incoming,
         )
@@ -229,6 +232,8 @@ def _handle_hold(context: Context, command: Hold) -> Context:
         return context  # late: this member was already told to start the new cluster
     # Keep or roll back the data of an earlier reseed, depending on whether that succeeded.
     context = _confirm_or_undo_seed(context, cluster_generation=command.in_force)
+    if command.gives_up_writes:
+        context = context.with_reseed(gives_up_writes=True)
     context = context.with_reseed(at_once=command.at_once)  # whether to skip the grace period
     return context.with_record(held=Held(epoch=command.epoch, generation=command.generation))
 
@@ -321,7 +326,10 @@ def _handle_seed(context: Context, command: Seed) -> Context:
     if reseed.find_snapshot(command.snapshot_sha256) is None:
         return fail_command(context, Seed, "the chosen snapshot is missing")
     return _clear_failure(context, Seed).with_reseed(
-        seed=command, accepted_seed_generation=command.generation, extend=None
+        seed=command,
+        accepted_seed_generation=command.generation,
+        extend=None,
+        gives_up_writes=False,
     )
 
 
@@ -339,7 +347,8 @@ def _confirm_or_undo_seed(context: Context, cluster_generation: int) -> Context:
 
     A seed is a snapshot that was restored in place of the member's data.  Its reseed has succeeded
     if the cluster has reached the seed's generation.  Otherwise the original data must be moved
-    back.  In both cases, a pending Seed command is dropped.
+    back, which `PutBack` refuses if clients have written to the seed.  In both cases, a pending
+    Seed command is dropped.
     """
     seed_generation = context.model.record.seeded
     if seed_generation != NOT_SEEDED and seed_generation <= cluster_generation:

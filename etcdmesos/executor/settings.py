@@ -32,6 +32,8 @@ class Settings:
     """Whether the member keeps serving after DRAIN_AGENT until the scheduler has replaced it."""
     tool: Tool | None = None
     """The program that restores snapshots.  It is downloaded once the member serves."""
+    lost_cluster_id: str = ""
+    """The cluster that this member replaces, if it was launched to restore a backup."""
     probe_interval: float = PROBE_INTERVAL
     """The time between probes of an etcd that serves.  It can be long: an exit is noticed without a
     probe, and the scheduler monitors the member's health."""

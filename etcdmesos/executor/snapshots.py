@@ -350,6 +350,7 @@ def plan_restore(context: Context) -> Context:
                 token=order.token,
                 bump_revision=order.bump_revision,
                 room=space,
+                lost_cluster_id=model.settings.lost_cluster_id,
             )
         )
     )

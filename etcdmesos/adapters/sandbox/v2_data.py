@@ -1,4 +1,4 @@
-"""Finds what a member's data still holds of the v2 API, which newer versions of etcd reject."""
+"""Searches a member's data for writes, and for the v2 API, which newer versions of etcd reject."""
 
 from __future__ import annotations
 
@@ -11,11 +11,18 @@ from etcdmesos.adapters.sandbox import wal
 _VARINT = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 
 
-_V2_REQUEST = re.compile(
+_REQUEST = (
     rb"\x08\x02(?:\x10N)?\x1aN"  # an entry: type, CRC, length
     rb"\x08\x00\x10N\x18(N)\x22N"  # a request: type, term, index, length
-    rb"(?:\x08N)?\x12".replace(b"N", _VARINT)
-)
+    rb"(?:\x08N)?"  # its id
+).replace(b"N", _VARINT)
+
+
+_V3_WRITE = re.compile(_REQUEST + rb"[\x22\x2a\x32]")
+"""Matches the start of a WAL record with a put, a delete or a transaction: fields 4 to 6."""
+
+
+_V2_REQUEST = re.compile(_REQUEST + rb"\x12")
 """Matches the start of a WAL record with a v2 request.
 
 Its id is followed by field 2, the method, which no v3 request has.
@@ -31,6 +38,11 @@ _REFUSED_BY_3_6 = re.compile(
 
 _V2_KEY_IN_SNAPSHOT = re.compile(rb'"Path":"/[12]/')
 """A raft snapshot contains the v2 store as JSON.  Keys are below /1, users and roles below /2."""
+
+
+def last_v3_write(data_directory: Path) -> int:
+    """Return the index of the last write after the log's snapshot, or 0.  Raises UnreadableLog."""
+    return _last_match_since_snapshot(data_directory, _V3_WRITE)
 
 
 def last_v2_entry(data_directory: Path) -> int:

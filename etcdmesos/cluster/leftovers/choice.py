@@ -16,10 +16,12 @@ from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
+from etcdmesos.cluster.queries.seed_notes import reported_cluster_ids
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member, Role
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import RestorePoint
+from etcdmesos.cluster.unknown_data import unread_leftover
 
 
 def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
@@ -106,6 +108,19 @@ def leftovers_after_going_back(
 def leftovers_after_corruption(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
     """Return the record's entry that keeps a removed, corrupt member's data, if it has any."""
     return tuple(_corrupt_leftovers(model, [member], now))
+
+
+def unread_leftovers(model: Model, member: Member, now: float) -> tuple[Leftover, ...]:
+    """Return the entry that keeps a removed voter's data, unless this scheduler knows that data.
+
+    The record may be from before a reseed, so it does not prove whose data the disk holds.
+    """
+    was_seen = reported_cluster_ids(model, member) == {model.record.cluster_id}
+    is_voter_with_task = member.role is Role.VOTER and member.id and member.tasks
+    if was_seen or member.data_gone or not (is_voter_with_task and _may_have_data(member)):
+        return ()
+    member = evolve(member, tasks=member.tasks[-1:])
+    return (unread_leftover(member, model.record, model.unix_time(now)),)
 
 
 def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:

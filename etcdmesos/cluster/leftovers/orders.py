@@ -91,6 +91,7 @@ def stop_etcd_and_read_revision(context: Context, leftover: Leftover) -> Context
         )
     measured = evolve(
         leftover,
+        cluster_id=stopped_report.cluster_id or leftover.cluster_id,  # a failed seed has its own
         shared_revision=_certainly_shared_revision(leftover, stopped_report),
         revision=snapshot.revision,
         failure="",

@@ -1,4 +1,4 @@
-"""Without a quorum, every copy is read before etcd starts on any of them.
+"""A rebuild reads every copy before it chooses a cluster, or starts etcd on any copy.
 
 Volumes of a cluster that a reseed has replaced could form a quorum, and serve old data.  So each
 copy is first saved as a leftover, whose task never starts etcd.  Running members are only asked.
@@ -116,4 +116,5 @@ def _ask_for_description(context: Context, copy: Leftover) -> Context:
         count=requests.count + 1, retry_at=context.now + model.settings.order_again
     )
     context = context.update_task_view(task_id, describe_requests=requests)
+    context = context.emit(executor_message(copy.member, evolve(command, with_seed_note=True)))
     return context.wake_by(requests.retry_at).emit(executor_message(copy.member, command))

@@ -17,6 +17,7 @@ from etcdmesos.cluster.queries.replication import (
     kept_until,
     serves_unseen,
 )
+from etcdmesos.cluster.queries.seed_notes import holds_abandoned_seed
 from etcdmesos.cluster.reason import Code, Reason, member_death_reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Role, Step
@@ -32,6 +33,8 @@ def reason_to_replace(model: Model, member: Member, now: float) -> Reason | None
         return member_death_reason(name, model.tasks[member.tasks[-1].id])
     if member.id in corrupt_ids(model, now):
         return Reason(Code.MEMBER_CORRUPT, member=name)
+    if holds_abandoned_seed(model, member):
+        return Reason(Code.MEMBER_IS_ABANDONED_SEED, member=name)
     if has_new_address(model, member):
         return address_changed_reason(member)
     reason = _timeout_reason(model, member, now)

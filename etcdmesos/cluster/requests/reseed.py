@@ -45,6 +45,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.status.reseed import describe_reseed
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.statemachine.context import event_of
 
 BY_REQUEST = "the operator requested it"
@@ -91,9 +92,12 @@ def handle_reseed(context: Context) -> Context:
     if reseed is None or reseed.stage is ReseedStage.RELEASING:  # none, or an abandoned one
         context = begin_reseed(context, BY_REQUEST, unproven=True, by_operator=True, member=name)
         return reply_accepted(context, answer)
-    if reseed.stage is ReseedStage.SEEDING:
+    if seed := seed_of(model.record):
         # A member is already starting the new cluster, but has exited or timed out.
         context = decide(RESEED, context, SeedFailed(why="was abandoned by the operator"))
+        if hold := gate.hold_command(context.model, seed, context.now, gives_up_writes=True):
+            # If this message is lost, a seed with writes stays, and is treated like any other.
+            context = context.emit(executor_message(seed, hold))
     return reply_accepted(
         decide(RESEED, context, OperatorRequested(why=BY_REQUEST, member=name)), answer
     )

@@ -15,7 +15,7 @@ from etcdmesos.cluster.backups.survivor import queue_survivor_backup
 from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
-from etcdmesos.cluster.queries.recovery_attempt import recovery_report, stopped_names
+from etcdmesos.cluster.queries.recovery_attempt import recovery_report, seed_of, stopped_names
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
 from etcdmesos.cluster.reseed.cutover import cut_over
@@ -411,6 +411,10 @@ def discard_failed_seed(context: Context) -> Context:
         context = context.update_reseed(
             unconfirmed_members=(*reseed.unconfirmed_members, reseed.seed)
         )
+    # What was seen of this member no longer shows whose data it has.
+    context = context.update_member_view(reseed.seed, latest=None)
+    if seed := seed_of(context.model.record):
+        context = context.update_task_view(seed.tasks[-1].id, copy_report=None)
     context = _start_new_generation(context).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),

@@ -40,7 +40,8 @@ When is a copy discarded?
   copy, or a corrupt member.  A copy that is known to be newer is waited for without a deadline.
   For one that only may be newer, -reseed-policy decides how long to wait.
 - A seed that has taken writes is never discarded.  If its task ended, it is restarted on its data.
-  If it is unreachable, -reseed-policy decides how long to wait.
+  If it is unreachable, -reseed-policy decides how long to wait.  Its executor does not undo it then
+  either, unless the operator has abandoned it.
 - A backup is restored automatically only if no reachable agent has the data of a member.  It is
   restored over a running cluster only after a new backup that undoes the restore.  The stopped
   members then add the last writes to that undo, unless their data cannot be copied.
@@ -53,7 +54,8 @@ When is a copy discarded?
   snapshot, it is released a day after its return, or when a new member needs the room.  If the new
   cluster has neither a survivor nor a backup, a reseed uses the leftovers.
 - A volume whose disk may hold another owner's data is never destroyed (`doubtful_volumes.py`).
-- A volume that the record does not know becomes a leftover, so it is read first.
+- A volume that the record does not know becomes a leftover, so it is read first.  So does a removed
+  voter that this scheduler never saw in the cluster.
 - Data that was not found is looked for again before a seed is chosen, a backup is restored
   automatically, or a restore takes the room of its volume (`missing_data.py`).  After a reseed or
   restore, it is looked for as a leftover for a day.  If one member's data turns up, an automatic
@@ -647,7 +649,9 @@ def evict_leftover(context: Context, act: acts.EvictLeftover) -> Context:
     return with_leftovers(context, evolve(act.leftover, released=True))
 
 
-def hold_command(model: Model, member: Member, now: float) -> orders.Order | None:
+def hold_command(
+    model: Model, member: Member, now: float, *, gives_up_writes: bool = False
+) -> orders.Order | None:
     """Return the command that keeps the member's etcd stopped for a reseed, or None if unsafe."""
     reseed = model.record.reseed
     if reseed is None or not allows(model, acts.HoldMember(member), now):
@@ -656,6 +660,7 @@ def hold_command(model: Model, member: Member, now: float) -> orders.Order | Non
         **command_fields(model, member),
         in_force=model.record.generation,
         at_once=reseed.cluster_was_serving,  # a rollback kills etcd without a grace period
+        gives_up_writes=gives_up_writes,
     )
 
 

@@ -42,6 +42,7 @@ from etcdmesos.mesos.resources import (
 from etcdmesos.mesos.tasks import DiscoveryPort, Task, Uri
 from etcdmesos.protocol.member_spec import SERVE_WHEN_DRAINED, MemberSpec
 from etcdmesos.protocol.orders import TOOL_VARIABLE
+from etcdmesos.protocol.seed_note import LOST_CLUSTER_VARIABLE
 
 TASK_NAME = Purpose.SERVER.value
 LEFTOVER_NAME = "etcd-leftover"
@@ -217,6 +218,7 @@ def server_task(
         environment=(
             SERVE_WHEN_DRAINED,
             *_restore_tool_environment(settings.artifacts),
+            *([(LOST_CLUSTER_VARIABLE, record.cluster_id)] if record.restore else ()),
             *(settings.backups.environment if settings.backups else ()),
         ),
         resources=resources.task,
