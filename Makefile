@@ -148,7 +148,7 @@ sim: bin/etcd-mesos-sim ## simulate random failures and check every guarantee (S
 	@bin/etcd-mesos-sim -seeds=$(SEEDS) $(SIM_FLAGS)
 
 .PHONY: sweep
-sweep: bin/etcd-mesos-sim ## simulate each fault at each save of each operation (SIM_FLAGS="-jobs=2 -operation=reseed")
+sweep: bin/etcd-mesos-sim ## simulate each fault at each save, and each outdated record (SIM_FLAGS="-jobs=2 -operation=reseed")
 	@bin/etcd-mesos-sim -sweep $(SIM_FLAGS)
 
 .PHONY: sim-planted

@@ -36,7 +36,7 @@ PROGRESS_SECONDS = 0.5
 MAXIMUM_VALUES = {"cluster_size": MAX_CLUSTER_SIZE, "jobs": 1000}
 """Upper limits.  A larger value is probably a typo, and would overload this machine."""
 
-Run = int | sweep.Case
+Run = int | sweep.AnyCase
 """A seed, or a case of the sweep."""
 
 SHARED_FLAGS = group(
@@ -58,9 +58,9 @@ SEARCH_FLAGS = group(
         "sweep",
         boolean,
         False,
-        "inject each fault at each save of each operation, instead of using random seeds",
+        "try each fault at each save, and each outdated record, instead of random seeds",
     ),
-    Flag("operation", text, "", "sweep only this operation, such as reseed"),
+    Flag("operation", text, "", "sweep only this operation, such as reseed or record"),
     Flag("case", text, "", "replay this case of the sweep, such as reseed/4/MasterAway/long"),
     Flag(
         "minutes",
@@ -147,8 +147,8 @@ def _validate(values: dict[str, Any]) -> None:
             raise BadUsage(f"-{name.replace('_', '-')}={values[name]}: must be at most {maximum}")
     if values["operation"] and not values["sweep"]:
         raise BadUsage("-operation requires -sweep")
-    if values["operation"] not in ("", *sweep.OPERATIONS):
-        raise BadUsage(f"-operation: must be one of {', '.join(sweep.OPERATIONS)}")
+    if values["operation"] not in ("", *sweep.OPERATION_NAMES):
+        raise BadUsage(f"-operation: must be one of {', '.join(sweep.OPERATION_NAMES)}")
     for name in ("seed", "minutes", "cluster_size"):
         if values[name] is not None and (values["sweep"] or values["case"]):
             raise BadUsage(f"-{name.replace('_', '-')} cannot be used with -sweep or -case")
@@ -205,8 +205,7 @@ def _seeds_or_cases(values: dict[str, Any]) -> Sequence[Run]:
     With -minutes, the seeds never run out.
     """
     if values["sweep"]:
-        operations = [values["operation"]] if values["operation"] else sweep.OPERATIONS
-        return [case for operation in operations for case in sweep.cases(operation)]
+        return list(sweep.cases(values["operation"]))
     count = values["seeds"] if values["minutes"] is None else sys.maxsize
     return range(values["first_seed"], values["first_seed"] + count)
 
@@ -245,7 +244,7 @@ def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, O
     buggy_state_machines = _buggy_step_functions(values)
 
     def outcome(seed_or_case: Run) -> Outcome:
-        if isinstance(seed_or_case, sweep.Case):
+        if isinstance(seed_or_case, sweep.AnyCase):
             return sweep.run(seed_or_case, buggy_state_machines)
         return schedule.run(
             draw(seed_or_case, registered(), values["cluster_size"]), buggy_state_machines
@@ -260,11 +259,13 @@ def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, O
 def _print_violation(values: dict[str, Any], seed_or_case: Run, outcome: Outcome) -> None:
     if sys.stderr.isatty():
         print("\r\033[K", end="", file=sys.stderr)
-    flag = "-case" if isinstance(seed_or_case, sweep.Case) else "-seed"
+    flag = "-case" if isinstance(seed_or_case, sweep.AnyCase) else "-seed"
     replay = f"{PROGRAM} {flag}={seed_or_case}"
     for name in ("cluster_size", "planted_bug"):
         if values[name]:
             replay += f" -{name.replace('_', '-')}={values[name]}"
+    if outcome.writes_to_old_data:
+        replay += f"  # the old data took {outcome.writes_to_old_data} writes"
     print(f"{outcome.violation}\n  replay: {replay}\n", file=sys.stderr)
 
 

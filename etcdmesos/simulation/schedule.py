@@ -64,6 +64,8 @@ class Outcome:
     checks: Mapping[str, int]
     writes: int
     """The number of acknowledged writes."""
+    writes_to_old_data: int = 0
+    """In the record sweep: the writes that a replaced cluster took after the record went back."""
 
     @property
     def oracles_not_run(self) -> list[str]:
@@ -286,6 +288,7 @@ class Report:
     checks: Counter[str] = field(factory=Counter)
     violations: list[Outcome] = field(factory=list)
     faults_skipped: Counter[str] = field(factory=Counter)
+    writes_to_old_data: int = 0
 
     def add(self, outcome: Outcome) -> None:
         """Add one run to the totals."""
@@ -294,6 +297,7 @@ class Report:
         self.simulated_seconds += outcome.simulated_seconds
         self.steps += outcome.steps
         self.writes += outcome.writes
+        self.writes_to_old_data += outcome.writes_to_old_data
         self.faults.update(outcome.faults)
         self.faults_skipped.update(outcome.faults_skipped)
         self.phases.update(outcome.phases)
@@ -314,6 +318,8 @@ class Report:
             f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {work}",
             f"rate        {self.schedules / seconds:.1f} schedules/s, {speed}",
         ]
+        if self.writes_to_old_data:
+            lines.append(f"old data    took {self.writes_to_old_data:,} writes under an old record")
         unchecked = not_run(self.checks)
         if counters:
             lines += _format_counts("faults", self.faults)

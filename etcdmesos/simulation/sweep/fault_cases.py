@@ -1,4 +1,4 @@
-"""The cases of the sweep, and how one is run."""
+"""The cases of the fault sweep, and how one is run."""
 
 from __future__ import annotations
 
