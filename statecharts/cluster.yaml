@@ -289,6 +289,7 @@ reconcile:
       - save_admin_url
       - plan_closing
       # Stop former members, and release their data.  plan_volumes then destroys the released volumes.
+      - keep_unknown_tasks
       - hold_leftovers
       - release_leftovers
       - plan_volumes
@@ -401,6 +402,7 @@ reconcile:
     why: "restart members with their data, restore a backup, and kill stray tasks"
     actions:
       - plan_connections
+      - keep_unknown_tasks
       - hold_leftovers
       - track_quorum_loss
       # Here a restart gets an agent's offer even before plan_volumes does.

@@ -224,6 +224,9 @@ def _reconcile_unreported_tasks(context: Context) -> Context:
     max_wait = context.model.settings.reconcile_most
     wait = min(mesos.reconcile_wait * 2, max_wait)
     updated = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
+    if mesos.reconcile_wait > 2 * context.model.settings.reconcile_first:
+        # The answer may take minutes, and other tasks could prove the record outdated meanwhile.
+        context = context.emit(Reconcile(tasks=()))
     return context.update(mesos=updated).wake_by(updated.reconcile_at).emit(Reconcile(tasks=tasks))
 
 

@@ -35,6 +35,7 @@ from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
+from etcdmesos.cluster.lost_record import late_tasks
 from etcdmesos.cluster.lost_record import plan as rebuild
 from etcdmesos.cluster.membership import (
     bootstrap,
@@ -300,7 +301,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(backup_retention, backups, change_log, checks, drills, endings, schedule, survey),
     *(newer, quorum_watch, reseeding, retention),
     *(restore_results, restoring, rollback, starting),
-    *(leftover_orders, leftover_tasks, leftovers, rebuild, volumes),
+    *(leftover_orders, leftover_tasks, leftovers, late_tasks, rebuild, volumes),
     *(adoption, alarm, closing, defrag, hashing, migration, probes, rollout),
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
     *(lost_revisions, new_agents, sandbox_check, stopping, uninstall),

@@ -227,9 +227,6 @@ class Code(enum.Enum):
 
     # Rebuilding the record
     REBUILDING_RECORD = "rebuilding the record"
-    WAITING_FOR_MEMBER_LIST = (
-        "waiting for one of {tasks} to return etcd's member list, which requires quorum[: {said}]"
-    )
     SEVERAL_FRAMEWORKS = (
         "several frameworks have tasks of cluster {cluster} ({frameworks}): tear down all but one"
         "[, and list the others in -start-empty (their IDs, in the same order: {origins})]"
@@ -270,7 +267,6 @@ class Code(enum.Enum):
         "it has that permission, replace -rebuild-record with -restore-from=latest, or once with "
         "-uninstall={cluster}]"
     )
-    TASKS_NOT_LISTED = "none of {tasks} is on etcd's member list"
     RECORD_REBUILT = (
         "rebuilt the record with a cluster size of {size}; any applied settings were lost, and "
         "this scheduler's own are in effect: if you had applied settings, run etcd-mesos-ctl "

@@ -15,7 +15,7 @@ from etcdmesos.cluster.state.record import (
     task_number,
 )
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.mesos.tasks import TaskState, TaskStatus
 
 SKIPPED_TASKS = 100
 """At least this many task numbers are skipped, because forgotten tasks may have had them."""
@@ -64,10 +64,21 @@ def placeholder_task(member: Member, record: Record) -> RecordedTask:
     )
 
 
+def with_reported_task(member: Member, status: TaskStatus) -> Member:
+    """Return `member` with the task that `status` reports, instead of its placeholder."""
+    task = evolve(
+        member.tasks[-1],
+        id=status.task_id,
+        agent_id=status.agent_id,
+        executor_id=status.executor_id or status.task_id,
+    )
+    return evolve(member, agent_id=task.agent_id, tasks=(task,))
+
+
 def unread_leftover(member: Member, record: Record, unix_now: float) -> Leftover:
     """Return a record entry that keeps a former member's data, whose content is still unknown."""
     return Leftover(
-        member=evolve(member, tasks=member.tasks or (placeholder_task(member, record),)),
+        member=evolve(member, tasks=member.tasks[-1:] or (placeholder_task(member, record),)),
         cluster_id="",  # unknown until the data is read
         generation=member.generation or 1,  # If it is unknown (0), assume the first one.
         shared_revision=0,

@@ -91,8 +91,8 @@ class Invariant(enum.Enum):
     STRAYS = (
         "11",
         """A task that is not in the record is never ignored. An outdated task is killed, unless it
-        has the newest copy of the data. A task that is newer than the record blocks all
-        changes.""",
+        has the newest copy of the data, or is first asked whose data it has. A task that is newer
+        than the record blocks all changes.""",
     )
     BACKUPS = (
         "12",

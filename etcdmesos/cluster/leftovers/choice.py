@@ -15,6 +15,7 @@ from etcdmesos.cluster.leftovers.known import mark_returned
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.damage import is_given_up
+from etcdmesos.cluster.queries.members import is_unreachable, last_report
 from etcdmesos.cluster.queries.seed_candidates import candidate_of
 from etcdmesos.cluster.queries.seed_notes import reported_cluster_ids
 from etcdmesos.cluster.state.model import Model
@@ -22,6 +23,7 @@ from etcdmesos.cluster.state.record import Leftover, Member, Role
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.unknown_data import unread_leftover
+from etcdmesos.protocol.orders import ExecutorState
 
 
 def leftovers_after_reseed(model: Model, reseed: Reseed, now: float) -> tuple[Leftover, ...]:
@@ -119,8 +121,18 @@ def unread_leftovers(model: Model, member: Member, now: float) -> tuple[Leftover
     is_voter_with_task = member.role is Role.VOTER and member.id and member.tasks
     if was_seen or member.data_gone or not (is_voter_with_task and _may_have_data(member)):
         return ()
-    member = evolve(member, tasks=member.tasks[-1:])
     return (unread_leftover(member, model.record, model.unix_time(now)),)
+
+
+def leftovers_after_failed_restore(model: Model, now: float) -> tuple[Leftover, ...]:
+    """Return the entry that keeps the data of a restore's member, if it may have served unseen."""
+    (member,) = model.record.members
+    if (report := last_report(model, member)) is None:  # the record may be from before it served
+        may_have_served = member.tasks[-1].launched_at < model.unix_time(model.mesos.subscribed_at)
+    else:
+        was_seeded = report.standing in (ExecutorState.SEEDING, ExecutorState.SEEDED)
+        may_have_served = was_seeded and is_unreachable(model, member)
+    return (unread_leftover(member, model.record, model.unix_time(now)),) if may_have_served else ()
 
 
 def _corrupt_leftovers(model: Model, members: Iterable[Member], now: float) -> Iterator[Leftover]:

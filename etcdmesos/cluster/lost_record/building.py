@@ -198,7 +198,7 @@ def _listed_members(
             launched = None if latest_labels is None else latest_labels.member()
             yield _member_from_copy(entry, copies[name].member, launched, record)
         else:
-            yield _member_without_task(entry, record, volume_size)
+            yield member_without_task(entry, record, volume_size)
 
 
 def _name_of_entry(entry: ListedMember, name_by_peer_url: dict[str, str]) -> str:
@@ -305,7 +305,7 @@ def _member_from_copy(
     return _with_id_and_role(member, entry)
 
 
-def _member_without_task(entry: ListedMember, record: Record, volume_size: float) -> Member | None:
+def member_without_task(entry: ListedMember, record: Record, volume_size: float) -> Member | None:
     """Build a member from etcd's `entry` alone, because Mesos lists no task or volume for it.
 
     The member gets a placeholder task, and is replaced unless its machine returns.  The result is

@@ -43,6 +43,7 @@ from etcdmesos.cluster.state.record import (
     Member,
     Step,
 )
+from etcdmesos.cluster.unknown_data import with_reported_task
 from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, parse_update_data
@@ -86,6 +87,8 @@ def apply_status(context: Context, status: TaskStatus) -> Context:
     context = context.update(record=with_volume_report(context.model.record, status))
     member = context.model.record.member_of_task(status.task_id)
     if member is None:
+        if previous is None or previous.unreachable:
+            context = context.update_task_view(status.task_id, appeared=True)
         return _handle_stray_update(context, status)
     context = _track_member_loss(context, member, previous, status)
     finished_loading = (
@@ -170,18 +173,13 @@ def _replace_placeholder_task(context: Context, member: Member, status: TaskStat
     """Replace the member's placeholder in a rebuilt record with the task that `status` reports."""
     record = context.model.record
     placeholder = member.tasks[-1]
-    task = evolve(
-        placeholder,
-        id=status.task_id,
-        agent_id=status.agent_id,
-        executor_id=status.executor_id or status.task_id,
-    )
-    matched = evolve(member, agent_id=task.agent_id, tasks=(task,))
+    matched = with_reported_task(member, status)
     mesos = context.model.mesos
     context = context.update(
         mesos=evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {placeholder.id}),
     )
-    return context.update_member(evolve(matched, sandbox=task.sandbox(record.framework_id)))
+    sandbox = matched.tasks[-1].sandbox(record.framework_id)
+    return context.update_member(evolve(matched, sandbox=sandbox))
 
 
 def _track_etcd_down(context: Context, status: TaskStatus) -> Context:

@@ -126,6 +126,10 @@ def seed_restarted(record: Record) -> bool:
 
 def seed_started(model: Model, seed: Member) -> bool:
     """Return whether the new cluster's first member has started etcd on the restored data."""
+    report = recovery_report(model, seed)
+    has_new_cluster = report is not None and report.cluster_id not in ("", model.record.cluster_id)
+    if has_new_cluster and reports_state(model, seed, ExecutorState.UNHELD):
+        return True  # a later version of this record has told the executor that the seed succeeded
     return seed_restarted(model.record) or reports_state(model, seed, ExecutorState.SEEDED)
 
 

@@ -8,10 +8,14 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol.seed_note import SeedNote
 
+ABANDONED_SEEDS = "abandoned_seeds"
+"""The key in the record's `extensions` for the generations of the latest abandoned seeds."""
+
 
 def reported_cluster_ids(model: Model, member: Member) -> set[str]:
     """Return the clusters that the member's etcd and its executor last named to this scheduler."""
-    reports = (model.member_view(member.name).latest, copy_report(model, member))
+    view = model.last_task_view(member)
+    reports = (model.member_view(member.name).latest, view.copy_report, view.recovery_report)
     return {report.cluster_id for report in reports if report and report.cluster_id}
 
 
@@ -30,9 +34,8 @@ def disproves_record(model: Model, member: Member) -> bool:
 
 def holds_abandoned_seed(model: Model, member: Member) -> bool:
     """Return whether the member has a seed with writes, from an attempt that the record gave up."""
-    record, note = model.record, _unexpected_note(model, member)
-    # To abandon a seed, the scheduler begins another attempt.
-    return note is not None and record.generation < note.generation < record.attempted_generation
+    note = _unexpected_note(model, member)
+    return note is not None and note.generation in model.record.extensions.get(ABANDONED_SEEDS, ())
 
 
 def _unexpected_note(model: Model, member: Member) -> SeedNote | None:

@@ -18,11 +18,13 @@ from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import recovery_report, seed_of, stopped_names
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
+from etcdmesos.cluster.queries.seed_notes import ABANDONED_SEEDS
 from etcdmesos.cluster.reseed.cutover import cut_over
 from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, reset_quorum_loss_timer
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.model import Context, Model, WriteProbeView
 from etcdmesos.cluster.state.observations import NEVER_PROBED
+from etcdmesos.cluster.state.record import MAX_RECOVERY_HISTORY
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage, SeedSnapshot
 from etcdmesos.cluster.state.restore import (
     NO_DETAILS,
@@ -411,11 +413,7 @@ def discard_failed_seed(context: Context) -> Context:
         context = context.update_reseed(
             unconfirmed_members=(*reseed.unconfirmed_members, reseed.seed)
         )
-    # What was seen of this member no longer shows whose data it has.
-    context = context.update_member_view(reseed.seed, latest=None)
-    if seed := seed_of(context.model.record):
-        context = context.update_task_view(seed.tasks[-1].id, copy_report=None)
-    context = _start_new_generation(context).update_reseed(
+    context = _start_new_generation(_note_abandoned_seed(context, reseed)).update_reseed(
         failures={**reseed.failures, **failure},
         failed_seeds=(*reseed.failed_seeds, reseed.seed),
         seed="",
@@ -423,6 +421,18 @@ def discard_failed_seed(context: Context) -> Context:
         restarted=False,
     )
     return _reset_write_probe(context)
+
+
+def _note_abandoned_seed(context: Context, reseed: Reseed) -> Context:
+    """Save that the seed was given up, and forget whose data its member had when last seen."""
+    record = context.model.record
+    generations = [*record.extensions.get(ABANDONED_SEEDS, ()), reseed.generation]
+    extensions = {**record.extensions, ABANDONED_SEEDS: generations[-MAX_RECOVERY_HISTORY:]}
+    if seed := seed_of(record):
+        context = context.update_task_view(
+            seed.tasks[-1].id, copy_report=None, recovery_report=None
+        )
+    return context.update_member_view(reseed.seed, latest=None).update_record(extensions=extensions)
 
 
 def release_members(context: Context) -> Context:

@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import Decision, Machine, decide
+from etcdmesos.cluster.leftovers.choice import leftovers_after_failed_restore
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.bootstrap import (
     back_off_from_failed_agents,
@@ -24,6 +25,7 @@ from etcdmesos.cluster.state.model import (
     Model,
     WriteProbeView,
     saved_final_statuses,
+    with_leftovers,
     without,
 )
 from etcdmesos.cluster.state.observations import NEVER_PROBED
@@ -239,9 +241,12 @@ def begin_member_removal(context: Context) -> Context:
 
 
 def forget_member(context: Context) -> Context:
-    """Forget the member that failed to restore the backup.  If its task returns, it is killed."""
-    task_ids = [task.id for member in context.model.record.members for task in member.tasks]
-    context = retire_volumes(context, context.model.record.members, disposable=True)
+    """Forget the member that failed to restore the backup, but keep data that may have writes."""
+    model = context.model
+    task_ids = [task.id for member in model.record.members for task in member.tasks]
+    kept = leftovers_after_failed_restore(model, context.now)
+    context = retire_volumes(context, model.record.members, disposable=not kept)
+    context = with_leftovers(context, *kept)
     context = context.update_member_views(**NEVER_PROBED)
     return context.update_record(members=()).update(
         pending_kills=without(context.model.pending_kills, *task_ids),

@@ -32,7 +32,8 @@ What may stop a member?
 When is a copy discarded?
 
 - A task that is no longer a member is killed, which releases its sandbox.  Without a quorum it is
-  asked first, and it stays if it has the newest copy.
+  asked first, and it stays if it has the newest copy.  One that this scheduler did not expect is
+  always asked, and becomes a leftover if it has another cluster's data.
 - A reseed begins only after quorum is lost (`recovery.py`), and not automatically while the missing
   voters have readable data on reachable agents.  A majority that has its data is restarted first.
 - The seed is the newest reachable copy with its log's tail, or the newest backup if that is newer,
@@ -300,12 +301,14 @@ def _may_stop_stray(model: Model, task_id: str, now: float) -> Verdict:
         restore.by_operator or bool(model.record.members)
     )
     never_served_clients = not model.record.served
-    # A quorum that serves has every acknowledged write.
-    if backup_replaces_data or never_served_clients or serves_every_write(model, now):
+    # A quorum that serves has every write that its own cluster has acknowledged.
+    is_spare = serves_every_write(model, now)
+    is_known = not model.task_view(task_id).appeared
+    if backup_replaces_data or never_served_clients or (is_spare and is_known):
         return Granted()
     if model.awaits_copy_report(task_id, now):
         return Wait(Reason(Code.ASKING_FOR_COPY, task=task_id))
-    for copy in copies.copies_of_strays(model):
+    for copy in () if is_spare else copies.copies_of_strays(model):
         if copy.holder == task_id and copy.revision > copies.newest_kept_revision(model):
             code = Code.STRAY_HAS_NEWEST_COPY
             return Wait(Reason(code, task=task_id, revision=copy.revision, path=copy.path))

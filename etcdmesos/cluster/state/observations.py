@@ -189,6 +189,8 @@ class TaskView:
     """Since when Mesos has not known whether the task is running."""
     agent_unregistered: bool = False
     """Such an agent kills its tasks, but Mesos never reports that they have exited."""
+    appeared: bool = False
+    """Whether the task belonged to no member when it was first reported, or when it returned."""
     etcd_down: Down | None = None
     """Why etcd is not running although its executor is."""
     etcd_down_since: float = 0.0

@@ -116,6 +116,8 @@ class SchedulerKnowledge:
     last_kill_at: dict[str, float] = field(factory=dict)
     """The time of the last KILL for each task."""
     first_kill_at: dict[str, float] = field(factory=dict)
+    alive_since: dict[str, float] = field(factory=dict)
+    """Since when each of `live_tasks` has been known to be alive."""
     unreachable_since: dict[str, float] = field(factory=dict)
     """The time since which each unreachable task has been so."""
     last_probes: dict[str, ProbeResponse] = field(factory=dict)
@@ -403,6 +405,8 @@ def _on_task_update(knowledge: SchedulerKnowledge, event: e.TaskUpdated) -> None
 
 def _track_liveness(knowledge: SchedulerKnowledge, status: TaskStatus) -> None:
     """Track whether a task is alive, lost, reported dead or proven dead."""
+    if status.task_id not in knowledge.live_tasks:
+        knowledge.alive_since[status.task_id] = knowledge.now
     knowledge.live_tasks.discard(status.task_id)
     # `terminal` is what Mesos says.  Only `dead` proves that the task has exited.
     if status.terminal:

@@ -8,6 +8,7 @@ from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
 from etcdmesos.cluster.state.constraints import Agent, first_violated
 from etcdmesos.cluster.state.events import TaskUpdated
+from etcdmesos.cluster.state.observations import MAX_DESCRIBE_REQUESTS
 from etcdmesos.cluster.state.record import Member, Record, Role
 from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
@@ -32,7 +33,8 @@ from etcdmesos.statemachine.step import RecordLoaded
 def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     """Check that a live task that is not in the record is killed repeatedly until it exits.
 
-    It may stay while /healthz reports no quorum, because it may have the newest data.
+    It may stay while /healthz reports no quorum, because it may have the newest data.  It may also
+    stay for a few seconds, until it answers the question whose data it has.
     """
     model = fact.step.model
     if model.phase == "recovering" or not model.store.loaded:
@@ -40,10 +42,15 @@ def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings
     killed_now = {command.task_id for command in fact.step.commands if isinstance(command, Kill)}
+    answered = {task_id for task_id, view in model.task_views.items() if view.copy_report}
     retry_limit = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(knowledge.live_tasks):
         if model.record.member_or_leftover_of_task(task_id) is not None or task_id in killed_now:
             continue
+        if model.task_view(task_id).describe_requests.count and task_id not in answered:
+            asked_for = fact.now - max(knowledge.alive_since[task_id], model.phase_since)
+            if asked_for <= MAX_DESCRIBE_REQUESTS * settings.order_again + 1.0:
+                continue
         killed_at = knowledge.last_kill_at.get(task_id)
         overdue = killed_at is None or fact.now - killed_at > retry_limit
         # The first result of `report.health` says whether /healthz succeeds.
