@@ -18,6 +18,7 @@ from etcdmesos.protocol.orders import (
     DescribeCertificates,
     DescribeCopy,
     Discard,
+    Hold,
     ReseedOrder,
     Seed,
     command_type_name,
@@ -149,12 +150,15 @@ def _executor_command(message: c.SendMessage) -> str:
     decoded = decode(message.data)
     if isinstance(decoded, Backup | CancelBackup | CheckLog | DescribeCertificates | DescribeCopy):
         name = command_type_name(type(decoded))
-        return f"order {decoded.epoch} {name} {decoded.task_id}@{message.agent_id}"
+        note = " with note" if isinstance(decoded, DescribeCopy) and decoded.with_seed_note else ""
+        return f"order {decoded.epoch} {name} {decoded.task_id}@{message.agent_id}{note}"
     if isinstance(decoded, Discard):
         before = f" before {decoded.before}" if decoded.before else ""
         return f"order {decoded.epoch} discard{before} {decoded.task_id}@{message.agent_id}"
     assert isinstance(decoded, ReseedOrder)
     suffix = f" {decoded.snapshot_sha256} as {decoded.token}" if isinstance(decoded, Seed) else ""
+    if isinstance(decoded, Hold) and decoded.gives_up_writes:
+        suffix = ", giving up writes"
     task = f"{decoded.task_id}@{message.agent_id}"
     name = command_type_name(type(decoded))
     return f"order {decoded.epoch}.{decoded.generation} {name} {task}{suffix}"

@@ -38,6 +38,8 @@ from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.cluster.tasks.labels import Labels
+from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
 from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
 from etcdmesos.mesos.tasks import TaskState
@@ -50,6 +52,7 @@ from etcdmesos.protocol.orders import (
     SavedSnapshot,
     encode,
 )
+from etcdmesos.protocol.seed_note import ReplacedData, SeedNote
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import make, short
@@ -696,22 +699,57 @@ class Stage(
         - `seeded=N`: The generation for which the executor has made a seed.
         - `down=WHY`: Why its etcd is not running, such as `crashing` or `"disk full"`.
         - `reason=TEXT`: etcd's error message.
+        - `members=MEMBER,MEMBER`: The member list in its data.  By default it reports none.
+        - `replaces=ID[@REVISION]`: Its data is a seed with writes, and the note names this cluster.
+          The member had this revision there, by default 100.  `seeded` is the note's generation.
         """
-        task_id, texts = _task_id(task), _parse_options(options)
-        question = f" describe_copy {task_id}@"
-        assert any(question in short.command(x) for x in self.issued_commands), (
-            f"{task} was not asked"
-        )
-        report = CopyReport(
+        report = self._copy_report(_task_id(task), _parse_options(options))
+        event = e.ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report))
+        self.feed(event, f"{task} has revision {report.revision}")
+
+    def do_copies(self) -> None:
+        """`copies`: Let each executor that was asked describe a copy of the fake etcd's cluster."""
+        assert self.model is not None
+        assert self.etcd is not None
+        for task_id, view in sorted(self.model.task_views.items()):
+            if view.describe_requests.count and view.copy_report is None:
+                report = self._copy_report(task_id, {"cluster_id": self.etcd.cluster})
+                data = encode(evolve(report, members=self.etcd.members))
+                event = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=data)
+                self.feed(event, f"{task_id} has revision {report.revision}")
+
+    def _copy_report(self, task_id: str, texts: dict[str, str]) -> CopyReport:
+        """Return the reply with the options of `copy`.  It has a note only if that was requested."""
+        lines = map(short.command, self.issued_commands)
+        questions = [line for line in lines if f" describe_copy {task_id}@" in line]
+        assert questions, f"{task_id} was not asked"
+        seeded, note = int(texts.pop("seeded", "0")), None
+        cluster_id, _, revision = texts.pop("replaces", "").partition("@")
+        if cluster_id and any(question.endswith(" with note") for question in questions):
+            member_id = make.member_id(task_id.rpartition("-")[0])
+            old_data = ReplacedData(member_id=member_id, revision=int(revision or 100))
+            note = SeedNote(
+                generation=seeded, revision=old_data.revision, replaced={cluster_id: old_data}
+            )
+        names = filter(None, texts.pop("members", "").split(","))
+        return CopyReport(
             task_id=task_id,
             epoch=1,
             generation=int(texts.pop("generation", "1")),
             revision=int(texts.pop("revision", "100")),
-            seeded=int(texts.pop("seeded", "0")),
+            seeded=seeded,
+            seed_note=note,
+            members=tuple(map(self._launched_member, names)),
             **{"cluster_id": "c1", "sandbox": f"/sandbox/{task_id}", **texts},
         )
-        event = e.ExecutorSaid(agent_id="a", executor_id=task_id, data=encode(report))
-        self.feed(event, f"{task} has revision {report.revision}")
+
+    def _launched_member(self, name: str) -> ListedMember:
+        """Return the entry of a member in etcd's list, from the labels of its first task."""
+        launches = (x for x in self.issued_commands if isinstance(x, c.Launch))
+        task = next(task for x in launches for task in x.tasks if task.id == _task_id(name))
+        labels = Labels.parse(dict(task.labels), self.settings.cluster_name, "fw-1")
+        assert labels is not None
+        return make.listed(labels.member(), id=make.member_id(name), learner=False)
 
     def do_receives(self, task: str, *mebibytes: str) -> None:
         """`receives TASK MIB ...`: Report how much of a snapshot has arrived, once every 50 s."""

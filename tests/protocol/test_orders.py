@@ -15,6 +15,8 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import (
     MESSAGE_TYPES,
     BadMessage,
+    CopyReport,
+    DescribeCopy,
     Hold,
     Message,
     Order,
@@ -90,3 +92,27 @@ def test_a_newer_optional_field_is_encoded_only_when_set() -> None:
     }
     assert b"secret" in encode(attrs.evolve(order, user_token="secret"))
     assert "secret" not in repr(attrs.evolve(order, user_token="secret"))
+
+
+@pytest.mark.parametrize(
+    ("message", "released"),
+    [
+        (
+            Hold(task_id="t", epoch=1, generation=2, in_force=1),
+            b'{"epoch": 1, "generation": 2, "in_force": 1, "task_id": "t", "type": "hold"}',
+        ),
+        (
+            DescribeCopy(task_id="t", epoch=1),
+            b'{"epoch": 1, "task_id": "t", "type": "describe_copy"}',
+        ),
+        (
+            CopyReport(task_id="t", epoch=1, generation=2),
+            b'{"cluster_id": "", "down": "", "epoch": 1, "generation": 2, "reason": "", '
+            b'"revision": 0, "sandbox": "", "seeded": 0, "task_id": "t", "type": "copy_report"}',
+        ),
+    ],
+)
+def test_a_message_that_says_nothing_of_a_seed_has_the_bytes_that_released_versions_send(
+    message: Message, released: bytes
+) -> None:
+    assert encode(message) == released

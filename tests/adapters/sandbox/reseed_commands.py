@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.executor import events as ev
-from etcdmesos.executor.commands import RestoreSeed, RunCopy
+from etcdmesos.executor.commands import PutBack, RestoreSeed, RunCopy
 from etcdmesos.protocol.orders import Tool
 from tests.support.real_etcd import EtcdProcess
 
@@ -16,6 +16,9 @@ RUN_COPY = RunCopy(
     name="m0",
     applied_index=77,
     path="reseed/2/copy.db",
+)
+PUT_BACK = PutBack(
+    data_directory=DATA_DIRECTORY, aside=ASIDE_DIRECTORY, failed="aside/failed-2", remove=()
 )
 
 

@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -22,6 +23,9 @@ from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
 from etcdmesos.adapters.sandbox.lock import lock_sandbox
 from etcdmesos.adapters.sandbox.own_data import DataInaccessible, NoSuchData
+from etcdmesos.adapters.sandbox.seed_note import FILE as NOTE_FILE
+from etcdmesos.adapters.sandbox.seed_note import write_seed_note
+from etcdmesos.adapters.sandbox.wal import read_log_end
 from etcdmesos.cluster.state.record import Purpose, RecordedTask
 from etcdmesos.etcd.errors import is_damage_error, last_error_in_log
 from etcdmesos.executor import events as ev
@@ -30,7 +34,7 @@ from etcdmesos.executor.plans import member_arguments
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.protocol.sandbox import MOVED_FILE
 from tests.adapters.mesos.executor_events import Posted
-from tests.adapters.sandbox.etcd_helpers import is_serving
+from tests.adapters.sandbox.etcd_helpers import file_hashes, is_serving, put_key
 from tests.adapters.sandbox.wal_files import state_record, write_log
 from tests.executor.world import SPEC
 from tests.support.free_ports import free_port
@@ -41,6 +45,8 @@ pytestmark = pytest.mark.real
 
 NAME = "etcd-1"
 DATA = f"data/{NAME}"
+REPLACED_DATA = f"aside/{NAME}-2"
+UNWRITTEN_SEED = "the seed before its write"
 
 
 class MemberTask:
@@ -274,6 +280,74 @@ def test_a_member_on_a_volume_gets_its_original_data_back_after_an_abandoned_res
     with run("after", own=own) as restarted_id:
         assert restarted_id == member_id
     assert [path.name for path in (volume / "aside").iterdir()] == ["failed-2"]
+
+
+def make_seed(new_task: TaskFactory, version: str, spec: MemberSpec, folder: Path) -> str:
+    """Put a seed with one write in `folder`, and the data that it replaced in its "aside".
+
+    Return the member ID in the replaced data.
+    """
+    original = new_task(f"{folder.name}-original", version, spec)
+    member_id = original.run()
+    original.kill()
+    seed = new_task(f"{folder.name}-seed", version, evolve(spec, token=f"{spec.token}/2"))
+    seed.run()
+    write_seed_note(seed.sandbox / DATA, original.sandbox / DATA, 2, lost_cluster_id="")
+    shutil.copytree(seed.sandbox / DATA, folder / UNWRITTEN_SEED)
+    put_key(spec.client_url, "acknowledged")
+    seed.kill()
+    shutil.copytree(original.sandbox / DATA, folder / REPLACED_DATA)
+    shutil.copytree(seed.sandbox / DATA, folder / DATA)
+    return member_id
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_restart_that_asks_for_the_replaced_member_takes_only_a_written_seed_that_names_it(
+    version: str, tmp_path: Path, new_task: TaskFactory, spec: MemberSpec
+) -> None:
+    """A record from before the reseed asks for the member ID that only "aside" has."""
+    seeded, foreign = tmp_path / "seeded", tmp_path / "foreign"
+    member_id = make_seed(new_task, version, spec, seeded)
+    make_seed(new_task, version, evolve(spec, token="another cluster"), foreign)
+    seed, original = file_hashes(seeded / DATA), file_hashes(seeded / REPLACED_DATA)
+
+    def taken_data(case: str, source: Path, change: Callable[[Path], object] = str):
+        """Restart beside a copy of `source`, on a volume and in a sandbox.  Return the data."""
+        volume, old_sandbox, new_sandbox = (tmp_path / case / name for name in ("v", "old", "new"))
+        for folder in (volume, old_sandbox):
+            shutil.copytree(seeded / REPLACED_DATA, folder / REPLACED_DATA)
+            shutil.copytree(source, folder / DATA)
+            change(folder / DATA / NOTE_FILE)
+        (new_sandbox / "data").mkdir(parents=True)
+        own = OwnData(sandbox=str(old_sandbox), member_id=member_id)
+        own_data.take_over(own, new_sandbox, new_sandbox / DATA)
+        own_data.take_over(evolve(own, sandbox=str(tmp_path / "collected")), volume, volume / DATA)
+        assert file_hashes(volume / DATA) == file_hashes(new_sandbox / DATA)
+        hashes = file_hashes(volume / DATA)
+        shutil.rmtree(tmp_path / case)
+        return hashes
+
+    assert taken_data("written", seeded / DATA) == seed
+    assert taken_data("unwritten", seeded / UNWRITTEN_SEED) == original
+    assert taken_data("another cluster", foreign / DATA) == original
+    assert taken_data("no note", seeded / DATA, Path.unlink) == original
+    for damage in (b'{"generation": 2, "rev', b"\xff\x00", b"[]", b'{"generation": 2}'):
+        write_damage = partial(Path.write_bytes, data=damage)
+        assert taken_data("damaged note", seeded / DATA, write_damage) == original
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_a_restart_follows_a_written_seed_to_its_later_sandbox_past_the_data_that_it_replaced(
+    version: str, tmp_path: Path, new_task: TaskFactory, spec: MemberSpec
+) -> None:
+    """The seed has moved on, and "aside" has stayed.  An outdated record names that sandbox."""
+    first = tmp_path / "first"
+    own = OwnData(sandbox=str(first), member_id=make_seed(new_task, version, spec, first))
+    second = new_task("second", version)
+    seed_id = second.run(evolve(own, member_id=read_log_end(first / DATA).member_id))
+    second.kill()
+    assert new_task("third", version).run(own) == seed_id != own.member_id
+    assert (first / REPLACED_DATA).is_dir()
 
 
 def test_a_new_task_finds_the_previous_tasks_data_without_knowing_its_container_id(

@@ -25,24 +25,30 @@ from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.sandbox import data_copy
 from etcdmesos.adapters.sandbox.record import FILE, HELD_FILE, SandboxRecord
 from etcdmesos.adapters.sandbox.reseed import Reseed
+from etcdmesos.adapters.sandbox.revision import UnreadableDatabase, read_revision
 from etcdmesos.adapters.sandbox.wal import UnreadableLog, read_log_end
 from etcdmesos.etcd.buckets import LEASES
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import (
+    SEED_HAS_WRITES,
     CancelWork,
     PutBack,
+    ReadCopy,
     ReadLog,
     RemoveKept,
     SaveSnapshot,
 )
 from etcdmesos.executor.model import ExecutorRecord, Held
 from etcdmesos.protocol.orders import Tool
+from etcdmesos.protocol.seed_note import ReplacedData, SeedNote
+from etcdmesos.statemachine.step import CommandFailed
 from tests.adapters.etcd.peers import post
 from tests.adapters.mesos.executor_events import Posted
 from tests.adapters.sandbox.etcd_helpers import file_hashes, put_key
 from tests.adapters.sandbox.reseed_commands import (
     ASIDE_DIRECTORY,
     DATA_DIRECTORY,
+    PUT_BACK,
     RUN_COPY,
     restore_seed_command,
 )
@@ -170,16 +176,95 @@ def test_reseeding_from_a_survivor_keeps_every_write_and_can_be_undone(
     assert seed.status().cluster_id != status.cluster_id
     assert [member.name for member in seed.list_members().members] == ["m0"]
     assert count_keys(survivor.client_url) == 40
-    put_key(survivor.client_url, "one more")
     survivor.kill()
-    reseed.submit(
-        PutBack(
-            data_directory=DATA_DIRECTORY, aside=ASIDE_DIRECTORY, failed="aside/failed-2", remove=()
-        )
-    )
+    reseed.submit(PUT_BACK)
     posted.next(ev.CommandDone)
     assert file_hashes(tmp_path / DATA_DIRECTORY) == before
     assert (tmp_path / "aside/failed-2/member").is_dir()
+
+
+@pytest.fixture
+def only_member(version: str, tmp_path: Path) -> Iterator[EtcdProcess]:
+    """Yield m0, the only member of its cluster.  It has one write, so revision 2."""
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        put_key(cluster.members[0].client_url, "before")
+        yield cluster.members[0]
+
+
+StartSeed = Callable[..., None]
+
+
+@pytest.fixture
+def start_seed(
+    only_member: EtcdProcess, reseed: Reseed, served_tool: Tool, posted: Posted
+) -> StartSeed:
+    """Return a function that turns the member into a seed, and runs it with these etcd options."""
+
+    def start(generation: int, *options: str) -> None:
+        url, path = only_member.client_url, f"reseed/{generation}/snapshot.db"
+        wait_until_idle(url)
+        reseed.submit(
+            SaveSnapshot(
+                generation=generation, client_url=url, path=path, data_directory=DATA_DIRECTORY
+            )
+        )
+        restore = restore_seed_command(posted.next(ev.SnapshotSaved), served_tool, only_member)
+        only_member.kill()
+        aside, token = f"aside/m0-{generation}", f"demo/f/{generation}"
+        reseed.submit(evolve(restore, generation=generation, aside=aside, token=token))
+        posted.next(ev.SeedRestored)
+        only_member.start(f"m0={only_member.peer_url}", options=options)
+        until(only_member.leader, "the seed serves")
+
+    return start
+
+
+def test_a_write_that_is_only_in_the_seeds_log_prevents_the_undo_until_it_is_given_up(
+    only_member: EtcdProcess, start_seed: StartSeed, reseed: Reseed, posted: Posted, tmp_path: Path
+) -> None:
+    """etcd commits its database only hourly here, and is killed right after the write."""
+    start_seed(2, "--backend-batch-interval=1h")
+    put_key(only_member.client_url, "acknowledged")
+    only_member.kill()
+    data = tmp_path / DATA_DIRECTORY
+    assert read_revision(data) == 2
+    seed, original = file_hashes(data), file_hashes(tmp_path / ASIDE_DIRECTORY)
+    reseed.submit(PUT_BACK)
+    assert posted.next(CommandFailed).reason == SEED_HAS_WRITES
+    assert file_hashes(data) == seed
+    reseed.submit(evolve(PUT_BACK, gives_up_writes=True))
+    posted.next(ev.CommandDone)
+    assert file_hashes(data) == original
+    assert file_hashes(tmp_path / PUT_BACK.failed) == seed
+
+
+def test_the_note_of_a_later_seed_also_names_what_the_earlier_seed_replaced(
+    only_member: EtcdProcess, start_seed: StartSeed, reseed: Reseed, posted: Posted
+) -> None:
+    """A note is reported only once clients have written to its seed.  etcd ignores the file."""
+
+    def reported_note() -> SeedNote | None:
+        reseed.submit(ReadCopy(data_directory=DATA_DIRECTORY))
+        return posted.next(ev.CopyRead).seed_note
+
+    replaced = {}
+    for generation in (2, 3):
+        old = only_member.status()
+        replaced[old.cluster_id] = ReplacedData(member_id=old.member_id, revision=old.revision)
+        until(partial(_has_committed, only_member, old.revision), "the database has the write")
+        start_seed(generation)
+        assert reported_note() is None
+        put_key(only_member.client_url, f"in generation {generation}")
+        note = SeedNote(generation=generation, revision=old.revision, replaced=replaced)
+        assert reported_note() == note
+    assert len(replaced) == 2
+    assert "seed.json" not in only_member.log()
+
+
+def _has_committed(member: EtcdProcess, revision: int) -> bool:
+    with suppress(UnreadableDatabase):
+        return read_revision(member.folder / "data") == revision
+    return False
 
 
 def test_a_snapshot_includes_leases_that_etcd_has_not_yet_flushed_to_its_database(
