@@ -4,11 +4,14 @@ import base64
 import hmac
 import json
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from email.utils import formatdate
 
 from tests.hosts.bed import Bed
-from tests.hosts.layout import STORE_PORT, Role
+from tests.hosts.layout import MASTER_URL, STORE_PORT, Role
 from tests.hosts.machine import Machine
+from tests.hosts.manual import substitute
 from tests.hosts.shell import report, wait_for
 from tests.support import real_swift
 
@@ -57,6 +60,30 @@ def elect_master(bed: Bed, zone: str) -> None:
         if master.zone != zone:
             master.run("systemctl restart mesos-master")
     assert wait_for_mesos(bed).zone == zone
+
+
+@contextmanager
+def without_majority(zookeeper: Machine, master: Machine) -> Iterator[None]:
+    """Force a ZooKeeper server and a master to serve alone, while their peers are off.
+
+    Afterwards both discard their state, so they get the peers' state when those return.
+    """
+    report(f"{zookeeper} and {master} run alone")
+    config = zookeeper.path("/etc/zoo.cfg")
+    unit = master.path("/etc/systemd/system/mesos-master.service")
+    config_text, unit_text = config.read_text(), unit.read_text()
+    config.write_text(re.sub(r"(?m)^server\..*", "", config_text))  # the standalone mode
+    unit.write_text(substitute(unit_text, f"{MASTER_URL} 2", f"{MASTER_URL} 1"))  # the quorum
+    zookeeper.run("systemctl restart zookeeper")
+    master.run("systemctl daemon-reload; systemctl restart mesos-master")
+    yield
+    report(f"{zookeeper} and {master} wait for their peers")
+    master.run("systemctl stop mesos-master; rm -r /var/lib/mesos/*")
+    zookeeper.run("systemctl stop zookeeper; rm -r /var/lib/zookeeper/version-2")
+    config.write_text(config_text)
+    unit.write_text(unit_text)
+    zookeeper.run("systemctl start zookeeper")
+    master.run("systemctl daemon-reload; systemctl start mesos-master")
 
 
 def create_bucket(bed: Bed, name: str) -> None:
