@@ -35,8 +35,9 @@ def plan_reseed_cleanup(context: Context) -> Context:
 
 
 def _reseed_was_attempted(record: Record) -> bool:
-    """Return whether there has been a reseed attempt, which may have left files behind."""
-    return bool(record.reseeds) or record.attempted_generation > record.generation
+    """Return whether a reseed, or a restore over a running cluster, may have left files behind."""
+    has_completed = record.reseeds or any(restore.undo_backup for restore in record.restores)
+    return bool(has_completed) or record.attempted_generation > record.generation
 
 
 def _cleanup_message(model: Model, member: Member, now: float) -> SendMessage | None:
