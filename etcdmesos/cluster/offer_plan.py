@@ -20,7 +20,7 @@ from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters, max_members
 from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
-from etcdmesos.cluster.membership.restartable import members_due_for_restart, next_restart
+from etcdmesos.cluster.membership.restartable import members_due_for_restart, restart_plans
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.offered import (
     MAINTENANCE,
@@ -162,7 +162,7 @@ def _new_member_needs_offers(model: Model, now: float) -> bool:
 def _hold_deadlines(model: Model, final_choice: Collection[str] = ()) -> dict[str, float]:
     """Return, by ID, the time at which each held offer is declined if it is still unused.
 
-    `final_choice` has the offers for a member whose addition has yet to start.
+    `final_choice` has the offers for a member whose addition or restart has yet to start.
     """
     settings = model.settings
     # A starting scheduler may bootstrap next, so it holds offers as briefly as that would.  At
@@ -215,15 +215,15 @@ def _decline_offers(
         offer_id for offer_id, at in model.offers_to_decline.items() if at <= context.now
     ]
     later_retries = without(model.offers_to_decline, *due_retries)
-    wanted = model.reserved_offers().union(chosen)
-    if restart_hosts and (restart := next_restart(model, context.now)) is not None:
-        wanted |= set(restart.placement.offer_ids)  # its machine may have a new address
+    # A restart may wait for the rest of its resources, and its machine may have a new address.
+    restarts = {i for plan in restart_plans(model, context.now) for i in plan.placement.offer_ids}
+    wanted = model.reserved_offers().union(chosen, restarts)
     unneeded = [
         offer_id
         for offer_id, held in model.offers.items()
         if offer_id not in wanted and held.offer.address not in restart_hosts
     ]
-    hold_deadlines = _hold_deadlines(model, chosen if is_final else ())
+    hold_deadlines = _hold_deadlines(model, restarts.union(chosen if is_final else ()))
     overdue = [offer_id for offer_id, at in hold_deadlines.items() if context.now >= at]
     kept = without(model.offers, *unneeded, *overdue)
     deadlines = [*later_retries.values(), *(hold_deadlines[offer_id] for offer_id in kept)]

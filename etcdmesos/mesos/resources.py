@@ -248,6 +248,7 @@ CONTAINER_PATH = "volume"
 """The path at which a volume is mounted, relative to the sandbox."""
 _CLUSTER_PATH_PREFIX = "etcd-mesos-cluster-"
 _MEMBER_VOLUME_ID = re.compile(r"(etcd-[0-9]+)\.(.+)")
+_SIZE = re.compile(r"cpus:([0-9]{1,15});mem:([0-9]{1,15});disk:([0-9]{1,15})")
 
 
 @frozen(kw_only=True)
@@ -258,6 +259,8 @@ class Claim:
     cluster: str = field(eq=False)
     """Empty if the resource does not name it.  The framework's ID alone tells clusters apart."""
     member: str
+    size: ResourceTotals | None = field(default=None, eq=False, repr=False)
+    """The whole reservation, of which Mesos may offer a part.  Older reservations lack it."""
 
     @property
     def volume_id(self) -> str:
@@ -267,6 +270,8 @@ class Claim:
     def to_json(self) -> dict[str, Any]:
         """Return the reservation labels that name the owning framework, cluster and member."""
         values = {"framework": self.framework_id, "cluster": self.cluster, "member": self.member}
+        if self.size is not None:
+            values["size"] = f"cpus:{self.size.cpus};mem:{self.size.mem};disk:{self.size.disk}"
         return {
             "labels": [{"key": LABEL_PREFIX + key, "value": value} for key, value in values.items()]
         }
@@ -308,8 +313,12 @@ def _claim_in_labels(resource: Resource) -> Claim | None:
     values = {label["key"].removeprefix(LABEL_PREFIX): label.get("value", "") for label in labels}
     if not {"framework", "cluster", "member"} <= values.keys():
         return None
+    size = _SIZE.fullmatch(values.get("size", ""))
     return Claim(
-        framework_id=values["framework"], cluster=values["cluster"], member=values["member"]
+        framework_id=values["framework"],
+        cluster=values["cluster"],
+        member=values["member"],
+        size=ResourceTotals(*map(int, size.groups())) if size else None,
     )
 
 

@@ -24,6 +24,8 @@ from etcdmesos.cluster.membership.restartable import (
     is_choosing_seed,
     members_to_restart,
     next_restart,
+    restart_due_at,
+    restart_plans,
     seed_address_problem,
 )
 from etcdmesos.cluster.membership.sandbox_check import check_sandbox
@@ -80,6 +82,8 @@ def plan_restarts(context: Context) -> Context:
         return context.wake_by(deadline)
     while (restart := next_restart(context.model, context.now)) is not None:
         context = _relaunch(context, restart)
+    for waiting in restart_plans(context.model, context.now):
+        context = context.wake_by(restart_due_at(context.model, waiting))
     return _update_shortages(context)
 
 

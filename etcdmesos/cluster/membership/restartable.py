@@ -175,7 +175,7 @@ def earliest_restart_time(model: Model, member: Member) -> float:
 
 @frozen
 class RestartPlan:
-    """This member can be restarted now, in this place and with these programs."""
+    """This member can be restarted in this place and with these programs."""
 
     member: Member
     placement: Placement
@@ -185,7 +185,12 @@ class RestartPlan:
 
 
 def next_restart(model: Model, now: float) -> RestartPlan | None:
-    """Return the next member to restart with its data, or None if no offer fits.
+    """Return the next member to restart with its data now, or None."""
+    return next((p for p in restart_plans(model, now) if now >= restart_due_at(model, p)), None)
+
+
+def restart_plans(model: Model, now: float) -> Iterator[RestartPlan]:
+    """Yield the restarts that fit the held offers, including those that wait for a larger one.
 
     Without a quorum no member can be added, so restarts may use the offers reserved for new
     members.
@@ -193,35 +198,33 @@ def next_restart(model: Model, now: float) -> RestartPlan | None:
     no_quorum = lacks_usable_quorum(model, now)
     reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]
-    if not offers:
-        return None
-    for member in members_due_for_restart(model, now):
+    for member in members_due_for_restart(model, now) if offers else ():
         if sandbox_check_deadline(model, member, now) is not None:
             continue  # wait for the agent to say whether the member's data still exists
         plan = _restart_plan(model, member, _allowed_offers(offers, model, member, no_quorum), now)
-        if plan is not None and (no_quorum or not _awaits_more_resources(model, plan, now)):
-            return plan
-    return None
+        if plan is not None:
+            yield plan
 
 
 def has_untried_restart(model: Model, now: float) -> bool:
     """Return whether an offer allows the restart of a member that has not been restarted yet."""
-    restart = next_restart(model, now)
-    return restart is not None and model.member_view(restart.member.name).restart is None
+    return any(model.member_view(p.member.name).restart is None for p in restart_plans(model, now))
 
 
-def _awaits_more_resources(model: Model, plan: RestartPlan, now: float) -> bool:
-    """Return whether a rollout's restart waits a moment, because `plan` has too few resources.
+def restart_due_at(model: Model, plan: RestartPlan) -> float:
+    """Return when to carry out `plan`.  It waits a moment if it has too few resources.
 
-    Mesos may offer the old task's resources before the rest of the agent.
+    Mesos may offer the old task's resources before its executor's, and before the rest of the
+    agent.  A rollout wants those of the flags, and any other restart those that the member had.
     """
-    wanted = model.settings
-    if plan.member.restart_reason != BY_ROLLOUT:
-        return False
+    settings = model.settings
+    *_, previous = resource_choices(model, plan.member)
+    wanted = settings if plan.member.restart_reason == BY_ROLLOUT else previous
+    if limit_to_placement(wanted, plan.placement) == wanted:
+        return -math.inf
     offered_at = min(model.offers[offer_id].since for offer_id in plan.placement.offer_ids)
     # Restart before the offer is declined, and before the member is given up.
-    deadline = offered_at + min(wanted.elsewhere / 2, wanted.member_timeout / 4)
-    return now < deadline and limit_to_placement(wanted, plan.placement) != wanted
+    return offered_at + min(settings.elsewhere / 2, settings.member_timeout / 4)
 
 
 def _restart_plan(

@@ -23,8 +23,8 @@ from etcdmesos.mesos.resources import (
     Claim,
     Resource,
     ResourceTotals,
-    claim_of,
     claimed_resources,
+    claims_in,
     disk_root,
     lowest_ports,
     port_ranges,
@@ -235,16 +235,15 @@ def _restart_metrics_ports(pool: _Pool, member: Member, taken: Collection[int]) 
 
 
 def _limit_to_reservation(settings: Settings, own_resources: tuple[Resource, ...]) -> Settings:
-    """Return `settings` for a restart, with CPUs, memory and disk capped at `own_resources`.
+    """Return `settings` for a restart, with CPUs, memory and disk capped at the reservation.
 
-    Those resources are reserved for the member, and are enough even if new members get more.  A
-    restart needs no new volume and no metrics port.
+    `own_resources` are the part of it that is offered, which counts as the whole only if no label
+    has its size.  A restart needs no new volume and no metrics port.
     """
-    reserved = ResourceTotals()
-    if own_resources:
-        # The totals skip a member's reservation, unless it is first marked as usable.
-        reservation_label = claim_of(own_resources[0])
-        reserved = resource_totals(with_claim_usable(own_resources, reservation_label))
+    claims = claims_in(own_resources)
+    # The totals skip a member's reservation, unless it is first marked as usable.
+    offered = resource_totals(with_claim_usable(own_resources, next(iter(claims), None)))
+    reserved = next((claim.size for claim in claims if claim.size is not None), offered)
     # The totals are in thousandths.  A resource keeps its setting if nothing is reserved for the
     # task, as when the member took most of it from an operator's reservation.
     cpus, memory = reserved.cpus / 1000, reserved.mem / 1000
@@ -379,8 +378,9 @@ def _member_capacity(pool: _Pool, settings: Settings) -> int:
     offered = pool.totals
     capacity = offered.ports // ports_per_member(settings)
     for available, amount in (
-        (offered.cpus, settings.cpus),
-        (offered.mem, settings.memory),
+        # A saved launch config may have less than this version's executor needs.
+        (offered.cpus, max(settings.cpus, settings.executor_cpus)),
+        (offered.mem, max(settings.memory, settings.executor_memory)),
         (offered.disk, settings.disk),
     ):
         needed = _thousandths(amount)

@@ -36,6 +36,7 @@ from etcdmesos.mesos.resources import (
     as_reserved,
     as_volume,
     disk_root,
+    resource_totals,
     volume_id,
     with_mount_point,
 )
@@ -328,7 +329,9 @@ def _task_resources(
         volume = with_mount_point(volume)
         return _TaskResources(task=(*place.resources, volume), executor=place.executor_resources)
     # The volume is new.  The claim is the label that reserves resources for this member.
-    claim = record.claim_of(member.name)
+    scalars = (*place.resources, *place.executor_resources)
+    size = resource_totals(r for r in scalars if r.tags.get("role", "*") == "*")
+    claim = evolve(record.claim_of(member.name), size=size)
     reservation = (claim, volume_settings.role, volume_settings.principal)
     task = as_reserved(place.resources, *reservation)
     executor = as_reserved(place.executor_resources, *reservation)
