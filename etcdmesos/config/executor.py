@@ -12,6 +12,7 @@ from etcdmesos import units
 from etcdmesos.config.field_types import check_types, check_values
 from etcdmesos.errors import BadUsage
 from etcdmesos.executor.settings import Settings
+from etcdmesos.protocol.member_spec import STOP_EARLIER_TASK
 from etcdmesos.protocol.orders import TOOL_VARIABLE, Tool
 from etcdmesos.protocol.seed_note import LOST_CLUSTER_VARIABLE
 
@@ -59,6 +60,7 @@ def read_settings(config: ExecutorConfig, environment: Mapping[str, str]) -> Set
         sandbox=environment["MESOS_DIRECTORY"],
         checkpoint=environment.get("MESOS_CHECKPOINT") == "1",
         serve_when_drained=config.serve_when_drained,
+        stops_earlier_task=STOP_EARLIER_TASK in environment.items(),
         tool=Tool.parse(environment.get(TOOL_VARIABLE, "")),
         lost_cluster_id=environment.get(LOST_CLUSTER_VARIABLE, ""),
         **durations,

@@ -99,6 +99,8 @@ class OwnData:
     """etcd's member id in that data.  Empty if it was never known."""
     new_sandbox: str = ""
     """The path of this task's sandbox on the agent.  It has another path inside an image."""
+    stop_executor: bool = False
+    """Whether to stop an executor that still runs in the earlier sandbox, and not only wait."""
 
 
 @frozen(kw_only=True)

@@ -33,22 +33,22 @@ def plan_preparation(context: Context) -> Context:
     model = context.model
     spec = model.spec
     assert spec is not None
+    own_data = OwnData(
+        sandbox=spec.data_from,
+        member_id=spec.member_id,
+        new_sandbox=model.settings.sandbox,
+        stop_executor=model.settings.stops_earlier_task,
+    )
     return context.ask(
         Prepare(
             data_directory=model.data_directory,
             host=spec.host,
-            ports=(spec.peer_port, spec.client_port),
+            # The etcd that is to be stopped may still have the ports.
+            ports=() if own_data.stop_executor else (spec.peer_port, spec.client_port),
             room_bytes=spec.quota_bytes,
-            own_data=earlier_data_location(spec, context.model.settings.sandbox),
+            own_data=own_data if spec.data_from else None,
         )
     )
-
-
-def earlier_data_location(spec: MemberSpec, sandbox: str) -> OwnData | None:
-    """Return where the member's earlier task left its data, or None for a new member."""
-    if not spec.data_from:
-        return None
-    return OwnData(sandbox=spec.data_from, member_id=spec.member_id, new_sandbox=sandbox)
 
 
 def plan_start(context: Context) -> Context:

@@ -30,6 +30,8 @@ class Settings:
     """How long after SHUTDOWN the agent kills the executor and its child processes."""
     serve_when_drained: bool = False
     """Whether the member keeps serving after DRAIN_AGENT until the scheduler has replaced it."""
+    stops_earlier_task: bool = False
+    """Whether to stop an earlier task's executor that still runs on the member's data."""
     tool: Tool | None = None
     """The program that restores snapshots.  It is downloaded once the member serves."""
     lost_cluster_id: str = ""

@@ -153,6 +153,9 @@ SERVE_WHEN_DRAINED = ("ETCD_MESOS_SERVE_WHEN_DRAINED", "true")
 until another member has replaced it.  Older executors ignore an unknown variable, but would exit on
 an unknown flag."""
 
+STOP_EARLIER_TASK = ("ETCD_MESOS_STOP_EARLIER_TASK", "true")
+"""The variable and value that let a task stop an executor that still runs on the member's data."""
+
 DRAINING = "draining"
 """A key in the data of every status update after the executor has noticed a drain."""
 LOADING = "loading"

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from attrs import evolve
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.mesos.master_state import summarize_stderr
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
+from etcdmesos.protocol.member_spec import STOP_EARLIER_TASK
 from tests.executor.executor_process import (
     EXECUTOR_COMMAND,
     TASK,
@@ -182,6 +184,38 @@ def test_a_busy_port_fails_the_task(daemon: ExecutorProcess) -> None:
     assert failed["state"] == "TASK_FAILED"
     assert f"127.0.0.1:{daemon.agent.port}: Address already in use" in failed["message"]
     assert daemon.exit_status() == 0
+
+
+@pytest.mark.parametrize("may_stop", [True, False])
+def test_a_task_stops_the_executor_that_still_has_its_data_only_if_it_is_allowed_to(
+    tmp_path: Path, *, may_stop: bool
+) -> None:
+    """The agent has forgotten the first executor, whose etcd serves.  A third one is unrelated."""
+    with ExitStack() as stack:
+        first, second, unrelated = executors = [
+            ExecutorProcess(tmp_path / name) for name in ("first", "second", "unrelated")
+        ]
+        for executor in executors:
+            executor.sandbox.mkdir()
+            stack.callback(executor.close)
+        etcd_pid = first.start_member()
+        unrelated.start_member()
+        first.put("key")
+        first.agent.stop()
+
+        second.start(**dict([STOP_EARLIER_TASK] if may_stop else []))
+        second.agent.next_subscription()
+        spec = evolve(first.spec, restores=True, data_from=str(first.sandbox))
+        second.agent.launch(TASK, spec.to_json())
+        if may_stop:
+            assert second.agent.next_update()["state"] == "TASK_STARTING"
+            assert first.exit_status() == 0
+            assert process_exited(etcd_pid)
+            assert (second.sandbox / "data/etcd-1/member/wal").is_dir()
+        else:
+            assert second.agent.next_update()["state"] == "TASK_FAILED"
+            assert first.has("key")
+        unrelated.put("key")
 
 
 def test_etcd_inherits_neither_proxy_variables_nor_the_agent_token(daemon: ExecutorProcess) -> None:

@@ -1,4 +1,4 @@
-"""Tells whether an executor still runs in a sandbox.
+"""Tells whether an executor still runs in a sandbox, and stops it.
 
 An executor holds a lock in its sandbox until it exits.  Executors of earlier releases hold none, so
 they are found by their working folder.
@@ -7,7 +7,10 @@ they are found by their working folder.
 from __future__ import annotations
 
 import fcntl
+import glob
 import os
+import signal
+from contextlib import suppress
 from io import BufferedWriter
 from pathlib import Path
 
@@ -42,6 +45,16 @@ def in_use(sandbox: Path) -> bool:
     except FileNotFoundError:
         # Executors of earlier releases have no lock file.
         return any(_has_working_directory(entry, sandbox) for entry in Path("/proc").glob("[0-9]*"))
+
+
+def stop_executor(sandbox: Path) -> None:
+    """Send SIGTERM to the executor that holds the lock of `sandbox`.  It stops etcd, and exits."""
+    for info in map(Path, glob.iglob("/proc/[0-9]*/fdinfo/*")):
+        process = info.parents[1]
+        with suppress(OSError):  # the process has exited, or belongs to another user
+            holds_lock = b"\nlock:" in info.read_bytes()
+            if holds_lock and (process / "fd" / info.name).samefile(sandbox / LOCK_FILE):
+                os.kill(int(process.name), signal.SIGTERM)
 
 
 def _has_working_directory(process: Path, folder: Path) -> bool:

@@ -27,6 +27,8 @@ from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of
 from etcdmesos.cluster.queries.missing_data import data_search_of, found_no_data
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, restart_image
+from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import HoldLeftover
 from etcdmesos.cluster.state.commands import Launch, Reconcile
 from etcdmesos.cluster.state.events import TaskUpdated
 from etcdmesos.cluster.state.model import (
@@ -45,7 +47,7 @@ from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claimed_resources, port_ranges, volume_id, with_claim_usable
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
-from etcdmesos.protocol.member_spec import parse_update_data
+from etcdmesos.protocol.member_spec import STOP_EARLIER_TASK, parse_update_data
 from etcdmesos.statemachine.context import event_of
 
 MAX_LAUNCHES = 3
@@ -204,10 +206,14 @@ def _launch_at(
     member = with_task(
         member, placement, model.unix_time(context.now), {**launch_config, READS_ONLY_KEY: "true"}
     )
-    context = with_leftovers(
-        context, evolve(leftover, member=member, launches=leftover.launches + 1)
-    )
+    leftover = evolve(leftover, member=member, launches=leftover.launches + 1)
+    context = with_leftovers(context, leftover)
     task = leftover_task(member, placement, model.record, settings)
+    # No command reaches an executor whose agent has a new ID.  Its etcd may serve the former
+    # cluster until Mesos deletes the sandbox, so the new task stops it.  A rebuild only reads.
+    may_stop = gate.allows(context.model, HoldLeftover(leftover), context.now)
+    if may_stop and not is_half_rebuilt(model.record):
+        task = evolve(task, environment=(*task.environment, STOP_EARLIER_TASK))
     return context.update(offers=without(model.offers, *placement.offer_ids)).emit(
         Launch(offer_ids=placement.offer_ids, tasks=(task,))
     )
@@ -216,7 +222,7 @@ def _launch_at(
 def _last_task_exited(model: Model, leftover: Leftover, offers: Sequence[Offer]) -> bool:
     """Return whether a former member's last task no longer runs on the machine of `offers`.
 
-    A wrong True is harmless: the new executor notices the old task, and leaves the data alone.
+    A wrong True is harmless: the new executor takes the data only once the old one has exited.
     """
     task = leftover.task
     status = model.tasks.get(leftover.task.id)

@@ -224,10 +224,10 @@ def _leftovers_to_keep(
 
     It may have writes that the cluster lacks.  Data that seems to have been deleted is skipped.
     """
-    readable_data = copy_reports(model)
-    unused_volumes = {volume.name for volume in inventory.volumes}
+    found = {*copy_reports(model), *(volume.name for volume in inventory.volumes)}
     for copy in unlisted:
-        if copy.name not in {*readable_data, *unused_volumes} and copy.task.final_state:
+        # `launches` counts the tasks that failed to read the data, which may well exist.
+        if copy.name not in found and copy.task.final_state and not copy.launches:
             continue  # the master remembers a task long after its data is deleted
         member = copy.member
         if READS_ONLY_KEY in member.launch_config:

@@ -51,9 +51,10 @@ When is a copy discarded?
   not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
-  that.  It is released if a quorum serves with all its writes.  Once the backup target has its
-  snapshot, it is released a day after its return, or when a new member needs the room.  If the new
-  cluster has neither a survivor nor a backup, a reseed uses the leftovers.
+  that.  If its agent has a new ID, the task that takes its sandbox's data over stops it.  It is
+  released if a quorum serves with all its writes, and does not list it.  Once the backup target has
+  its snapshot, it is released a day after its return, or when a new member needs the room.  If the
+  new cluster has neither a survivor nor a backup, a reseed uses the leftovers.
 - A volume whose disk may hold another owner's data is never destroyed (`doubtful_volumes.py`).
 - A volume that the record does not know becomes a leftover, so it is read first.  So does a removed
   voter that this scheduler never saw in the cluster.
