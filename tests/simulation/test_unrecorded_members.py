@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from etcdmesos.simulation.faults.dead_ends import GC_DELAY_SECONDS, AgentsGetNewIds
+from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.simulation.faults.dead_ends import (
+    GC_DELAY_SECONDS,
+    AgentsGetNewIds,
+    DrainedAgentsReboot,
+)
 from etcdmesos.simulation.faults.records import RecordLost, RecordRolledBack
 from etcdmesos.simulation.schedule import healthy
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.dead_ends import (
+    VOLUMES,
     assert_ends_healthy,
     cluster_with_writes,
     served_keys,
@@ -84,3 +90,20 @@ def test_a_rebuild_does_not_stop_serving_members_whose_agents_have_new_ids() -> 
     world.run(30.0)
     assert list(world.etcd.processes) == etcds
     assert writes <= served_keys(world)
+
+
+def test_a_learner_that_a_rebuilt_record_lacks_keeps_its_volume_while_etcd_lists_it() -> None:
+    """The only readable member list is from before the learner was added."""
+    world, writes = cluster_with_writes(agents=4, auto_reseed=False, **VOLUMES)
+    assert world.inject(DrainedAgentsReboot(pick=1, seconds=1.0))
+    world.run(20.0)
+    for executor in list(world.executors.running):
+        executor.kill()
+    world.run(10.0)
+    assert world.inject(RecordLost(pick=0, seconds=0.0))
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    world.run(5.0)
+    wait_until(world, lambda: saved_record(world).served)
+    assert [leftover.name for leftover in saved_record(world).leftovers] == ["etcd-4"]
+    world.run(10.0)
+    assert_ends_healthy(world, writes)

@@ -53,11 +53,20 @@ def may_drop(model: Model, act: DropLeftover, now: float) -> Verdict:
     # Probes stay valid for some seconds, in which the cluster may have died.
     committed_at = model.write_probe.committed_at or 0.0
     served_since_report = committed_at >= leftover_view_of(model, leftover).reported_at
-    if not (serves_every_write(model, now) and served_since_report):
-        return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))  # it may be the last copy
+    may_be_last_copy = not (serves_every_write(model, now) and served_since_report)
+    if may_be_last_copy or _may_be_listed(model, leftover):
+        return Wait(Reason(Code.LEFTOVER_KEPT, member=leftover.name))
     if data_is_gone or leftover.has_no_lost_writes:
         return Granted()
     return _may_drop_after_expiry(model, leftover, now)
+
+
+def _may_be_listed(model: Model, leftover: Leftover) -> bool:
+    """Return whether etcd may list a member that the record lacks, as after a rebuild."""
+    listing = model.membership.member_list
+    # A member has no name in the list until it has started.
+    is_listed = listing is None or any(e.name in ("", leftover.name) for e in listing.members)
+    return is_listed and leftover.cluster_id == model.record.cluster_id
 
 
 def _may_drop_after_expiry(model: Model, leftover: Leftover, now: float) -> Verdict:
