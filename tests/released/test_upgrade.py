@@ -53,8 +53,9 @@ def assert_versions_agree(cluster, programs):
 def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(programs, tmp_path):
     """`programs` starts as an installation of the last release.
 
-    While a client writes, the upgrade restarts no etcd, and a rollout then replaces every etcd
-    process.  Finally all members are destroyed, and a restore must lose no write.
+    While a client writes, the upgrade restarts no etcd, and the release's history, backups and
+    change log stay readable.  A rollout then replaces every etcd process.  Finally all members are
+    destroyed, and a restore must lose no write.
     """
     tls, key = Certificates.create(tmp_path / "tls"), Key.new()
     backups = (
@@ -74,6 +75,9 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
             writer.failures.clear()  # the proxy was still starting
             old_backup, old_etcds = cluster.back_up(), cluster.etcd_pids()
             assert f"version {RELEASE_VERSION}" in cluster.ctl("status")
+            writer.wait_for(5)
+            old_revision = max(writer.acknowledged).revision  # only the change log has it
+            until(lambda: last_logged_revision(cluster) >= old_revision, "the write is logged")
 
             assert cluster.scheduler.daemon.end() == 0
             pip(programs, "install", "--upgrade", "--no-index", f"-f{wheels}", "etcd-mesos")
@@ -81,8 +85,10 @@ def test_pip_upgrades_a_cluster_with_tls_and_encrypted_backups_under_load(progra
             cluster.start(executables=programs)
             assert_versions_agree(cluster, programs)
             assert cluster.etcd_pids() == old_etcds
-            verify = ("backup", "verify", old_backup, backups[0], backups[2])
-            assert "complete and undamaged" in cluster.ctl(*verify, f"-cluster-name={cluster.name}")
+            assert "bootstrapping" in cluster.ctl("events", "-since=0")  # from the old history
+            verify = ("backup", "verify", backups[0], backups[2], f"-cluster-name={cluster.name}")
+            assert "complete and undamaged" in cluster.ctl(*verify, old_backup)
+            assert str(old_revision) in cluster.ctl(*verify, f"-at={old_revision}")
             cluster.back_up()  # an old executor sends it to the new scheduler
             assert writer.failures == []
 
