@@ -18,7 +18,7 @@ from etcdmesos.cluster.leftovers.room import (
 )
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters, max_members
-from etcdmesos.cluster.membership.new_agents import members_serving_without_agent
+from etcdmesos.cluster.membership.new_agents import members_running_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
 from etcdmesos.cluster.membership.restartable import members_due_for_restart, restart_plans
 from etcdmesos.cluster.placement import places as placement
@@ -69,7 +69,7 @@ def plan_offers(context: Context) -> Context:
         or restart_hosts
         or volumes_need_offers(model, now)
         or leftovers.leftovers_need_offers(model, now)
-        or members_serving_without_agent(model, now)
+        or members_running_without_agent(model)
         or model.zone_search.until
     )
     was_searching = model.offer_search.room_wanted_since is not None

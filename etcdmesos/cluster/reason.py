@@ -94,7 +94,8 @@ class Code(enum.Enum):
     CHECKING_FOR_BACKUPS = (
         "it is unknown whether an earlier cluster has backups: waiting[ up to {seconds:g} s] for "
         "the backup target before starting a new cluster[ ({said})][; if it stays unreadable, "
-        "repair it, or start empty by running the scheduler without {flag} until it is repaired]"
+        "repair it, or, if no agent's disk has this cluster's data, start empty by running the "
+        "scheduler without {flag} until it is repaired]"
     )
     TARGET_NOT_CHECKED = (
         "starting a new cluster without knowing whether an earlier cluster has backups, because "
@@ -137,6 +138,10 @@ class Code(enum.Enum):
         "etcd is down on {members}, whose options differ from the settings ({said}): if "
         "etcd-mesos-ctl logs shows that the old options are the cause, run etcd-mesos-ctl restart "
         "{member}[, and the same for {others}]"
+    )
+    OLD_TASKS_HOLD_DATA = (
+        "agents have new IDs[, and will delete the data of {members} after --gc_delay]: stop the "
+        "old executors now, so that the members can restart with their data ({places})"
     )
     AGENTS_DEACTIVATED = (
         "{members} can be restarted without data loss, but Mesos offers nothing on {hosts}: "
@@ -795,7 +800,7 @@ class Code(enum.Enum):
     CLOSING_NEEDS_QUORUM = "no quorum is known to serve, so the final revision cannot be verified"
 
     # Quorum loss and reseeds
-    QUORUM_LOST = "no quorum: writes have been unavailable since {since}"
+    QUORUM_LOST = "no quorum: the scheduler has been unable to write since {since}"
     MESOS_TO_REPORT = (
         "Mesos still reports {members} as running; by default it needs up to 90 s to notice a lost "
         "machine, and only then does -reseed-timeout start"
@@ -823,11 +828,12 @@ class Code(enum.Enum):
         "keep their data directories, which may have writes that a reseed loses"
     )
     NO_SURVIVOR = (
-        "no surviving member is reachable: if they are all dead, run etcd-mesos-ctl declare-dead "
-        "{arguments}"
+        "no surviving member is reachable through Mesos[: if they are all dead, run etcd-mesos-ctl "
+        "declare-dead {arguments}][: etcd may still run on {hosts}, so check their agents]"
     )
     AUTO_RESEED_DISABLED = (
-        "waiting for you to run etcd-mesos-ctl reseed, because -auto-reseed=false is set"
+        "waiting for you to[ reconnect {members} or, if they are off for good, to] run "
+        "etcd-mesos-ctl reseed, because -auto-reseed=false is set"
     )
     ONLY_LEARNERS_LEFT = "only the learner {members} is left, and it may lack most of the data"
     LEARNERS_NEED_CONSENT = (
@@ -835,8 +841,12 @@ class Code(enum.Enum):
         "reseed to use it, or etcd-mesos-ctl restore to use a backup[ (this follows {said})]"
     )
     SECOND_CLUSTER_POSSIBLE = (
-        "waiting for you to run etcd-mesos-ctl reseed, because {members} cannot be reached and may "
-        "still be serving"
+        "waiting for you to reconnect {members}, which may still be serving, or, if they are off "
+        "for good, to run etcd-mesos-ctl reseed"
+    )
+    RECONNECT_FIRST = (
+        "first start or reconnect {hosts}: a reseed or restore would lose the writes that only "
+        "{members} have[, including any after revision {revision}]"
     )
     BACKUPS_UNREADABLE = (
         "waiting for the backup target, which may have newer data[ ({said})]: run etcd-mesos-ctl "
@@ -887,6 +897,11 @@ class Code(enum.Enum):
     )
     RESTORING_SOON = "about to restore the cluster from a backup"
     DATA_LEFT_BEHIND = "copy the members' data now, before it is deleted: {places}"
+    DISKS_MAY_BE_NEWER = (
+        "the agents' disks[ on {hosts}] may have newer data than any backup: before a restore or "
+        "an empty start, look for data/etcd-N in their sandboxes and volumes, and copy it[; to "
+        "search for it again, restart the scheduler with {flag} and without -restore-from]"
+    )
     DATA_DAMAGED = "the data of {members} is damaged, so etcd cannot start"
     DATA_GONE = "the data of {members} was not found"
     LOOKING_FOR_DATA = "looking again for the data of {members}"

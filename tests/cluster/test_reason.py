@@ -44,7 +44,7 @@ def test_several_status_messages_are_joined_into_one_line():
 
 
 def test_a_status_message_shows_unknown_for_a_placeholder_without_a_value():
-    assert str(Reason(Code.QUORUM_LOST)) == "no quorum: writes have been unavailable since unknown"
+    assert str(Reason(Code.QUORUM_LOST)).endswith("unable to write since unknown")
 
 
 def test_nested_reasons_serialize_to_json():

@@ -98,7 +98,7 @@ def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
         tick 10""")
     stats = report.stats(*lost)
     assert stats["why"].startswith(
-        "no quorum: writes have been unavailable since 2026-11-18T11:06:4"
+        "no quorum: the scheduler has been unable to write since 2026-11-18T11:06:4"
     )
     assert "a new cluster will be started from the best survivor in 2" in stats["why"]
     assert stats["findings"][0]["name"] == "no_quorum"

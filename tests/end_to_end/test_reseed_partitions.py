@@ -179,7 +179,7 @@ def test_a_scheduler_cut_off_from_four_of_five_members_does_not_reseed(tmp_path:
             for name in cut_off:
                 forwarder.stop_forwarding(addresses[name])
             until(
-                lambda: "not_serving" in cluster.scheduler.reasons(),
+                lambda: "members_may_serve" in cluster.scheduler.reasons(),
                 "the scheduler reaches only one member",
             )
             for name in cut_off:

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.placement.places import offers_of_members_machine
-from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.members import is_silent, statuses
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member
 from etcdmesos.mesos.offers import Offer
@@ -22,24 +22,32 @@ from etcdmesos.mesos.tasks import TaskState
 
 
 def mark_members_of_new_agents(context: Context) -> Context:
-    """Mark each serving member for replacement if its machine makes offers under a new agent ID."""
+    """Mark each running member for replacement if its machine makes offers under a new agent ID."""
     model = context.model
     offers = [held.offer for held in model.offers.values()]
-    for member in members_serving_without_agent(model, context.now) if offers else ():
+    for member in members_running_without_agent(model) if offers else ():
         if has_new_agent(model, _before_failed_restarts(model, member), offers):
             context = context.update_member(evolve(member, replace_reason=BY_NEW_AGENT))
     return context
 
 
-def members_serving_without_agent(model: Model, now: float) -> list[Member]:
-    """Return the serving members that Mesos has lost, and whose machines have made no offer."""
+def members_running_without_agent(model: Model) -> list[Member]:
+    """Return the voters that answer although Mesos has lost them, until their machines offer."""
     return [
         member
-        for member in model.record.members
+        for member in voters(model.record)
         if _has_answered_since_lost(model, member)
         and member.replace_reason != BY_NEW_AGENT
-        and member.name in assess(model, now).agreeing
+        and not is_silent(model, member)
     ]
+
+
+def has_outlived_agent(model: Model, member: Member) -> bool:
+    """Return whether `member` has answered, or failed to restart, since its agent got a new ID."""
+    if len(member.tasks) < 2 or not model.task_view(member.tasks[0].id).unreachable:
+        return member.replace_reason == BY_NEW_AGENT and not model.has_exited(member)
+    retried = model.member_view(member.name).restart_count > 1
+    return (retried or model.known_dead(member.tasks[-1].id)) and not member.data_gone
 
 
 def _has_answered_since_lost(model: Model, member: Member) -> bool:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from etcdmesos.cluster.queries.health import fresh_view, progressing
 from etcdmesos.cluster.queries.members import (
     dead_names,
+    is_silent,
     leader_ended,
     reachable_members,
     refuses_status,
@@ -96,6 +97,18 @@ def task_may_be_healthy(model: Model, member: Member) -> bool:
     task_statuses = statuses(model, member)
     alive = (status for status in task_statuses if status.state in ALIVE)
     return not task_statuses or any(status.healthy is not False for status in alive)
+
+
+def unreachable_majority(model: Model) -> tuple[str, ...]:
+    """Return the silent members that may be serving as a quorum behind a partition, or ()."""
+    names: tuple[str, ...] = ()
+    for member in model.record.members:
+        unreported = any(task.id in model.mesos.unreconciled_tasks for task in member.tasks)
+        unreachable = any(status.unreachable for status in statuses(model, member))
+        may_run = member.is_external or unreported or unreachable or task_healthy(model, member)
+        if may_run and is_silent(model, member) and not model.has_exited(member):
+            names += (member.name,)
+    return names if may_be_quorum(model.record, set(names)) else ()
 
 
 def majority_reachable(model: Model) -> bool:

@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.members import (
     survivors_if_all_learners,
 )
 from etcdmesos.cluster.queries.quorum import may_still_serve, possible_voter_sets, quorum_impossible
-from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, unreachable_majority
 from etcdmesos.cluster.queries.recovery_attempt import seed_of, stopped_names
 from etcdmesos.cluster.queries.revisions import can_bump_revisions, highest_revision
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, refusal
@@ -43,7 +43,7 @@ from etcdmesos.cluster.state.events import ReseedAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.cluster.status.reseed import describe_reseed
+from etcdmesos.cluster.status.reseed import describe_reseed, harmless_remedy
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.statemachine.context import event_of
@@ -169,13 +169,12 @@ def _describe_cluster(model: Model, now: float, may_serve: list[str]) -> list[st
     else:
         lines.append("no second cluster can serve once the reachable members are stopped")
     if is_quorum_lost(model, now):
-        quorum = "is lost"
-    elif assess(model, now).serving:
-        quorum = "is not lost"
+        quorum = "is unreachable" if unreachable_majority(model) else "is lost"
     else:
-        quorum = "loss is not confirmed yet"
+        quorum = "is not lost" if assess(model, now).serving else "loss is not confirmed yet"
     lines.append(f"quorum {quorum}; the highest revision seen is {highest_revision(model)}")
-    return lines
+    remedy = harmless_remedy(model, now)
+    return [*lines, f"warning: {remedy}"] if remedy else lines
 
 
 def _describe_health(model: Model, member: Member, now: float) -> str:

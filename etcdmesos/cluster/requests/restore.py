@@ -63,7 +63,11 @@ from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.cluster.status.restore import data_left_behind_reasons, describe_restore
+from etcdmesos.cluster.status.restore import (
+    data_left_behind_reasons,
+    describe_restore,
+    newer_data_warning,
+)
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
@@ -103,9 +107,8 @@ def restore_request_blocker(model: Model, now: float) -> Reason | None:
     # `unended_backups` are those of an earlier cluster that was never uninstalled.
     expects_restore = model.record.origin is Origin.BACKUP or model.record.unended_backups
     if model.phase == "bootstrapping" and not expects_restore:
-        return refusal(
-            "not now: a new cluster is being started; to start it from a backup, use -restore-from"
-        )
+        advice = f"to start it from a backup, use -restore-from; {newer_data_warning(model)}"
+        return refusal(f"not now: a new cluster is being started; {advice}")
     return restore_blocker(model)
 
 
@@ -365,4 +368,5 @@ def _restore_steps(model: Model) -> list[str]:
         "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
         *map(str, data_left_behind_reasons(model.record)),
+        str(newer_data_warning(model)),
     ]

@@ -54,7 +54,7 @@ from etcdmesos.cluster.queries.quorum import (
     quorum_impossible,
     voters,
 )
-from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
+from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, unreachable_majority
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
     recovery_report,
@@ -103,8 +103,10 @@ def may_reseed_for_operator(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.OUTSIDERS_VOTE, members=external, arguments=" ".join(external)))
     if not survivors(model) and not former_survivors(model):
         unreachable = (m for m in model.record.members if m not in reachable_members(model))
-        names = " ".join(m.name for m in unreachable if m.tasks and not model.has_exited(m))
-        return Wait(Reason(Code.NO_SURVIVOR, arguments=names))
+        may_run = [m for m in unreachable if m.tasks and not model.has_exited(m)]
+        hosts = tuple(m.hostname for m in may_run if not is_silent(model, m))
+        names = "" if hosts else " ".join(m.name for m in may_run)  # `declare-dead` needs silence
+        return Wait(Reason(Code.NO_SURVIVOR, arguments=names, hosts=hosts))
     return Granted(unproven=True)  # nothing proves that unreachable members have stopped
 
 
@@ -131,9 +133,10 @@ def may_reseed(model: Model, now: float) -> Verdict:
         return Wait(Reason(Code.EXPIRED_BEFORE_RESEED, members=tuple(m.name for m in expired)))
     if former_survivors(model):
         return _may_recall_former_members(model, quorum_loss.waiting_since, now)
+    manual = Reason(Code.AUTO_RESEED_DISABLED, members=unreachable_majority(model))
     blocker = (
         _intact_data_blocker(model, now, "reseed")
-        or (Reason(Code.AUTO_RESEED_DISABLED) if _needs_operator(model) else None)
+        or (manual if _needs_operator(model) else None)
         or _disk_or_crash_blocker(model, now)
         or _unreadable_copy_blocker(model)
         or _unknown_policy_blocker(model)

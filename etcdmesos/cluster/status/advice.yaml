@@ -43,6 +43,7 @@ reasons:
     The volumes [name no cluster](guide/mesos.md#statically-reserved-agents), and the master has forgotten their
     framework.  If they are this cluster's, [copy the newest data directory](guide/runbooks.md#the-record-is-lost).  Start
     the scheduler without `-rebuild-record`, and with `-start-empty` as the message shows it
+  disks_may_be_newer: Copy the newest data directory, and [restore that](guide/runbooks.md#find-data-on-the-agents-disks) instead
   data_hidden: >-
     Add the permission to the [Mesos ACLs](guide/mesos.md#access-control-lists), and restart the masters
   earlier_cluster_has_backups, origin_flag_used, beside_earlier_cluster: >-
@@ -110,8 +111,7 @@ reasons:
     A voter was added manually to a cluster of one.  Start it, and then remove it with `etcdctl member remove`.  If it cannot
     start, run `etcd-mesos-ctl reseed`
   no_survivor: >-
-    No member answers, and Mesos cannot reach their agents.  If the members are dead, [declare them
-    dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
+    Mesos cannot reach the members' agents.  If the members are dead, [declare them dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
   members_unseen: >-
     Allow connections from the scheduler's machine to the ports that agents offer (31000 to 32000, unless set with
     `--resources`).  Until then, the scheduler cannot repair the cluster
@@ -206,11 +206,11 @@ reasons:
   closing_alarm_left: If the message says that the scheduler cannot disarm it, run `etcdctl alarm disarm` as root
   no_restore_tool: >-
     Restart the scheduler with `-etcdutl-bin`, or with `-etcdctl-bin` for etcd 3.4
-  second_cluster_possible, reseed_timeout, members_may_serve: >-
+  second_cluster_possible, reconnect_first, reseed_timeout, members_may_serve: >-
     Find out whether the machines of the unreachable members are
     off.  Only if they are, [declare the members
     dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of).  Otherwise, repair the network, because a reseed
-    could leave two clusters serving
+    would lose their latest writes, and could leave two clusters serving
   reseed_backoff, seed_failed: >-
     Fix the cause that `etcd-mesos-ctl events` shows.  If the scheduler is waiting to retry, run `etcd-mesos-ctl reseed`
   restore_failed_before, lost_again: >-
@@ -242,7 +242,7 @@ findings:
       wrong, as after a takeover by a standby with an old file, [set the right
       values](guide/operating.md#change-settings)
   no_quorum:
-    means: A majority of the members is lost.  etcd accepts no writes, and no member can be replaced
+    means: A majority of the members is lost or unreachable.  The others accept no writes, and no member can be replaced
     do: See [a majority is lost](guide/runbooks.md#a-majority-is-lost)
   dead, silent, starting:
     reasons: member_dead, member_silent
@@ -268,6 +268,10 @@ findings:
     do: >-
       Repair the agent.  Until then, a member that answers keeps serving, but cannot take backups or take part in a
       reseed.  A member that does not answer is replaced after `-member-timeout`, if the others have quorum
+  last_copies:
+    reasons: old_tasks_hold_data, data_left_behind
+    means: There is no quorum, and Mesos will delete the sandboxes that hold the members' data
+    do: Act at once; see [Mesos is about to delete the data](guide/runbooks.md#mesos-is-about-to-delete-the-data)
   unmanaged:
     reasons: member_unmanaged
     means: A member's agent has a new ID.  No command reaches the member, and the agent will delete its sandbox
@@ -488,7 +492,7 @@ events:
 verdicts:
   healthy: Clients can write, and no member has failed.  Planned work may be in progress.
   at_risk: Clients can write, but a member has failed, is slow, or has different data.
-  down: Clients cannot write, as seen from the scheduler's machine.
+  down: Clients cannot write from the scheduler's machine.  A majority that is only unreachable may still serve others.
   unknown: This scheduler cannot test writes, for example because it is a standby or has just started.
   starting: The cluster is being bootstrapped.
   closed: An operator has made the cluster read-only.

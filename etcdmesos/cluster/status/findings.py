@@ -67,7 +67,7 @@ from etcdmesos.cluster.status.defrag import nospace_remedy
 from etcdmesos.cluster.status.leftovers import lost_write_warnings
 from etcdmesos.cluster.status.performance import slow_disk_warnings, slow_member_warnings
 from etcdmesos.cluster.status.proxies import SeenProxy, lockout_of, proxy_certificate_warning
-from etcdmesos.cluster.status.reseed import quorum_loss_reasons
+from etcdmesos.cluster.status.reseed import last_copy_warnings, quorum_loss_reasons
 from etcdmesos.cluster.status.space import quota_warnings, reseed_space_warnings
 from etcdmesos.cluster.status.starts import (
     has_delay_cause,
@@ -91,6 +91,7 @@ class FindingKind(enum.Enum):
     DEAD = "dead"
     OUT_OF_REACH = "out_of_reach"
     UNMANAGED = "unmanaged"
+    LAST_COPIES = "last_copies"
     SILENT = "silent"
     SCHEDULER_PATH = "scheduler_path"
     CATCHING_UP = "catching_up"
@@ -164,6 +165,7 @@ def findings(
     )
     return [
         *_quorum_findings(model, now),
+        *_cluster_findings(FindingKind.LAST_COPIES, last_copy_warnings(model, now)),
         *_non_serving_voter_findings(model, health, now),
         *_unreachable_agent_findings(model, health),
         *_learner_findings(model, now),

@@ -34,6 +34,7 @@ from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.progress import ROLLOUT, Progress, progress_of, restarting_members
+from etcdmesos.cluster.status.reseed import harmless_remedy
 from etcdmesos.cluster.status.starts import kept_options_reasons
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.mesos.tasks import TaskState
@@ -43,6 +44,7 @@ _COVERED_BY_VERDICT = (
     Code.ALL_MEMBERS_HEALTHY,
     Code.ALL_MEMBERS_GONE,
     Code.CLIENTS_LOCKED_OUT,
+    Code.MEMBERS_MAY_SERVE,
     Code.MEMBERS_MISSING,
     Code.NOT_SERVING,
     Code.QUORUM_LOST,
@@ -218,11 +220,9 @@ def _reseed_forecast(model: Model, now: float) -> Forecast:
         verdict = gate.permit(model, BeginReseed(), at)
         if not isinstance(verdict, Wait):
             break
-        if verdict.reason.code is Code.ETCD_CRASHES:
-            # That reason advises a reseed, but a restart with other options would lose nothing.
-            return Forecast(join_reasons([next(kept_options_reasons(model), verdict.reason)]))
-        if verdict.until is None:
-            return Forecast(join_reasons([verdict.reason]))
+        if verdict.until is None:  # the blocker may advise a reseed, so prefer what loses nothing
+            remedy = next(kept_options_reasons(model), harmless_remedy(model, at))
+            return Forecast(join_reasons([remedy or verdict.reason]))
         at = verdict.until
     return Forecast("reseed from the best survivor, unless a quorum returns first", at)
 

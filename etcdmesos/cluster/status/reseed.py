@@ -11,19 +11,23 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.cutover import describe_data_locations
 from etcdmesos.cluster.health.availability import (
     voters_hidden_from_scheduler,
     voters_missed_by_scheduler,
 )
+from etcdmesos.cluster.membership.new_agents import has_outlived_agent
 from etcdmesos.cluster.queries.health import writes_stopped_at
 from etcdmesos.cluster.queries.members import last_report, seconds_silent, statuses
-from etcdmesos.cluster.queries.own_data import deactivated_agents_blocker
+from etcdmesos.cluster.queries.own_data import deactivated_agents_blocker, lacks_usable_quorum
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.quorum_loss import unreachable_majority
 from etcdmesos.cluster.queries.recovery_attempt import (
     members_needing_snapshot,
     members_not_stopped,
     unreleased_members,
 )
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.seed import seed_verification_blocker
 from etcdmesos.cluster.reseed.stages import decide_after_stop, seed_exited_or_timed_out
@@ -43,6 +47,7 @@ from etcdmesos.cluster.state.restore import (
 )
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.cluster.status.restore import (
+    data_left_behind_reasons,
     detailed_reason,
     restore_history_entry,
     restore_point_fields,
@@ -60,11 +65,32 @@ def quorum_loss_reasons(model: Model, now: float) -> tuple[Reason, ...]:
     reasons = [Reason(Code.QUORUM_LOST, since=since, seconds=_seconds_without_quorum(model, now))]
     if not isinstance(verdict, Wait):
         reasons.append(Reason(Code.RESEEDING_SOON))
-    elif (harmless := deactivated_agents_blocker(model)) and harmless != verdict.reason:
+    elif (harmless := harmless_remedy(model, now)) and harmless != verdict.reason:
         reasons.append(harmless)  # it goes before any advice to reseed
     if verdict.reason is not None:
         reasons.append(verdict.reason)
     return tuple(reasons)
+
+
+def harmless_remedy(model: Model, now: float) -> Reason | None:
+    """Return how the operator may get the quorum back without losing a write, or None."""
+    remedy = deactivated_agents_blocker(model) or next(last_copy_warnings(model, now), None)
+    if remedy is not None or not (away := unreachable_majority(model)):
+        return remedy
+    hosts = tuple(m.hostname or m.host for m in model.record.members if m.name in away)
+    return Reason(Code.RECONNECT_FIRST, hosts=hosts, members=away, revision=highest_revision(model))
+
+
+def last_copy_warnings(model: Model, now: float) -> Iterator[Reason]:
+    """Yield a warning if there is no quorum, and no task keeps Mesos from deleting the data."""
+    all_exited = all(model.has_exited(member) for member in model.record.members if member.tasks)
+    if all_exited and model.phase in ("lost", "paused") and not model.settings.volumes:
+        yield from data_left_behind_reasons(model.record)
+    members = [member for member in model.record.members if has_outlived_agent(model, member)]
+    if members and lacks_usable_quorum(model, now):
+        places = describe_data_locations(model.record, members)
+        in_sandboxes = _names(member for member in members if not member.volume_size)
+        yield Reason(Code.OLD_TASKS_HOLD_DATA, places=places, members=in_sandboxes)
 
 
 def _seconds_without_quorum(model: Model, now: float) -> float:

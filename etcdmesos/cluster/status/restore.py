@@ -11,6 +11,7 @@ from typing import Any
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.undo import repeat_note
 from etcdmesos.cluster.cutover import describe_data_locations
+from etcdmesos.cluster.lost_record.remains import find_mesos_inventory
 from etcdmesos.cluster.placement.offered import excluded_agent_reasons
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
@@ -212,6 +213,18 @@ def data_left_behind_reasons(record: Record) -> tuple[Reason, ...]:
     """
     locations = "; ".join(describe_data_locations(record, record.members))
     return (Reason(Code.DATA_LEFT_BEHIND, places=locations),) if locations else ()
+
+
+def newer_data_warning(model: Model) -> Reason:
+    """Return that the agents' disks may have newer data than a backup, with all known hosts."""
+    record = model.record
+    members = [*record.members, *record.lost_members, *(copy.member for copy in record.leftovers)]
+    if not record.served and not isinstance(found := find_mesos_inventory(model), Reason):
+        members += [*found.volumes, *(labels.member() for _, labels in found.tasks)]
+    hosts = tuple(sorted({member.hostname or member.host for member in members}))
+    # -restore-from ends a rebuild, and with it the search for data on disks that are mounted late.
+    flag = "-rebuild-record" if record.leftovers and record.restore and not record.served else ""
+    return Reason(Code.DISKS_MAY_BE_NEWER, hosts=hosts, flag=flag)
 
 
 def restore_stats(model: Model) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import assess, fresh_view
 from etcdmesos.cluster.queries.members import refuses_status, seconds_silent
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
+from etcdmesos.cluster.queries.quorum_loss import unreachable_majority
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
@@ -33,10 +34,11 @@ def verdict(model: Model, now: float) -> dict[str, Any]:
     """Return the field `verdict` of /v1/status: whether clients can write, and since when."""
     current = availability(model, now)
     known = current.state is not State.UNKNOWN
+    may_serve_others = current.state is State.DOWN and unreachable_majority(model)
     return {
         "state": current.state.value,
         "label": verdict_label(current.state.value),
-        "writable": current.writable,
+        "writable": None if may_serve_others else current.writable,
         "since": iso(model.settings.wall_clock + current.since) if known else "",
         "text": _verdict_text(model, now),
     }
@@ -49,6 +51,8 @@ def _verdict_text(model: Model, now: float) -> str:
         return "The scheduler no longer manages this cluster."
     if current.writable is None and current.state is State.STARTING:
         return "The cluster is not ready for clients yet."
+    if current.state is State.DOWN and unreachable_majority(model):
+        return "Unreachable members may still serve."
     answer = {True: "Clients can write", False: "Clients cannot write", None: "Cannot test writes"}
     return f"{answer[current.writable]}: {_verdict_explanation(model, now)}."
 

@@ -38,6 +38,7 @@ from etcdmesos.cluster.queries.members import (
 from etcdmesos.cluster.queries.new_cluster import name_conflict_blocker
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
+from etcdmesos.cluster.queries.quorum_loss import unreachable_majority
 from etcdmesos.cluster.queries.readiness import readiness_blocker, reconciliation_blocker
 from etcdmesos.cluster.reason import Code, Reason, join_reasons
 from etcdmesos.cluster.safety import gate
@@ -64,6 +65,7 @@ from etcdmesos.cluster.status.reseed import (
 from etcdmesos.cluster.status.restore import (
     abandoned_restore_reason,
     data_left_behind_reasons,
+    newer_data_warning,
     pending_restore_reasons,
     pending_rollback_reasons,
     restore_reasons,
@@ -76,6 +78,9 @@ from etcdmesos.cluster.volumes import abandoned_volume_warnings
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
+_WAYS_TO_START_OVER = ("etcd-mesos-ctl restore", "-restore-from", "-start-empty", "-uninstall=")
+"""A reason that advises a restore or an empty start names one of these."""
+
 
 def why(model: Model, now: float) -> str:
     """Return what the scheduler is waiting for, as one sentence."""
@@ -85,8 +90,8 @@ def why(model: Model, now: float) -> str:
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return the reasons why the scheduler is in its current phase.
 
-    Three problems are added in any phase: expired certificates, former members' data that leaves
-    no room for a new member, and volumes that may hold another owner's data.
+    Expired certificates, kept data that leaves no room, and doubtful volumes are added in any
+    phase.  A warning about the agents' disks follows any advice to restore or to start empty.
     """
     phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now))
     if not phase_reasons:
@@ -94,6 +99,9 @@ def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     recovery = expiry_recovery_reason(model, now)
     if recovery is not None and recovery not in phase_reasons:
         phase_reasons += (recovery,)
+    has_no_cluster = model.phase in ("recovering", "bootstrapping", "lost")
+    if has_no_cluster and any(way in str(r) for r in phase_reasons for way in _WAYS_TO_START_OVER):
+        phase_reasons += (newer_data_warning(model),)
     return (*phase_reasons, *kept_data_reasons(model, now), *doubtful_volume_warnings(model.record))
 
 
@@ -341,7 +349,8 @@ def _serving_unknown_reason(model: Model, health: Assessment, now: float) -> Rea
         return Reason(Code.MEMBERS_UNSEEN, members=hidden)
     if voters_missed_by_scheduler(model) and availability(model, now).state is not State.DOWN:
         return Reason(Code.CHECKING_MEMBERS)
-    return None
+    cut_off = unreachable_majority(model)
+    return Reason(Code.MEMBERS_MAY_SERVE, members=cut_off) if cut_off else None
 
 
 def _finding_reasons(model: Model, health: Assessment, now: float) -> Iterator[Reason]:

@@ -33,7 +33,7 @@ STATUS_POLL_SECONDS = 20.0
 """The interval at which the operator reads the scheduler's status."""
 LAST_RESORT_SECONDS = 120.0
 """How long the status must keep advising a last resort before the operator takes it."""
-_LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources")
+_LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources", "stop the old executors")
 """The operator prefers these steps, and never waits before taking them."""
 _ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
 
@@ -170,6 +170,7 @@ class AdviceFollower:
             "-single-instance-per-slave": self._allow_shared_agents,
             "REACTIVATE_AGENT": self._reactivate_agents,
             "free resources": self._free_ports,
+            "stop the old executors": self._stop_old_executors,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
         }
         model = self._world.scheduler.model
@@ -278,6 +279,23 @@ class AdviceFollower:
         mesos = self._world.mesos
         is_needed = any(used.ranges for used in mesos.registry.used_elsewhere.values())
         return mesos.free_taken_ports if is_needed else None
+
+    def _stop_old_executors(self, step: AdvisedStep) -> _Action:
+        """Stop the executors whose sandboxes or volumes the message names."""
+        words = set(re.findall(r"[\w./-]*\w", step.message))
+        mesos = self._world.mesos
+        executors = [
+            executor
+            for executor in self._world.executors.running
+            if executor.container.agent_id != mesos.agent_id(executor.container.host.name)
+            and words & {executor.container.sandbox, executor.container.volume.rpartition("/")[2]}
+        ]
+
+        def stop() -> None:
+            for executor in executors:
+                executor.kill()
+
+        return stop if executors else None
 
     def _reactivate_agents(self, step: AdvisedStep) -> _Action:
         """Reactivate the deactivated agents that the message names, or all if it names none."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from functools import cache
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.reason import Code, Reason
@@ -24,7 +24,7 @@ _FLAGS = (
 _STEP = re.compile(
     rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
     rf"|(?:with|and|or|set) ({_FLAGS})(?:=([\w-]+))?"
-    r"|(REACTIVATE_AGENT|etcdctl member remove|free resources)"
+    r"|(REACTIVATE_AGENT|etcdctl member remove|free resources|stop the old executors)"
 )
 _CONDITION = re.compile(
     r"\b(if (they|no)|(?<!name it, )or (accept|run|replace|continue|stop|name|etcd))\b"
@@ -65,6 +65,13 @@ def _counts_down(reason: Reason) -> bool:
     return bool({"left", "seconds"} & reason.about.keys() and _COUNTDOWN.search(str(reason)))
 
 
+def _postponed_step(reason: Reason) -> str:
+    """Return the name of the step before which `reason` asks to try something else, or ""."""
+    if reason.code is Code.DISKS_MAY_BE_NEWER and reason.about["flag"]:
+        return "restore"
+    return "reseed" if reason.code is Code.RECONNECT_FIRST else ""
+
+
 def advised_steps(model: Model, now: float) -> list[AdvisedStep]:
     """Return the steps that the status advises, in the order in which it shows them.
 
@@ -72,10 +79,16 @@ def advised_steps(model: Model, now: float) -> list[AdvisedStep]:
     """
     shown = reasons(model, now)
     can_wait = assess(model, now).serving or any(map(_counts_down, shown))
+    postponed = set(map(_postponed_step, shown))
+
+    def steps_of(reason: Reason) -> Iterator[AdvisedStep]:
+        for step in steps_in(str(reason), _advice().action(reason.code)):
+            yield evolve(step, last_resort=True) if step.name in postponed else step
+
     return [
         step
         for reason in shown
-        for step in steps_in(str(reason), _advice().action(reason.code))
+        for step in steps_of(reason)
         if not (step.last_resort and can_wait)
         or step.name == "REACTIVATE_AGENT"
         or reason.code is Code.WAITING_FOR_TASK_STATES  # this wait may never end

@@ -182,7 +182,7 @@ def test_the_page_shows_the_essential_status_without_javascript():
     assert f"<p>2026-12-21T03:00:00 end: {escape(text)}</p>" in html
     assert "<script>" not in html
     with serve_dashboard(NO_QUORUM) as dashboard:
-        assert "<noscript><p>c: DOWN.  Clients cannot write" in dashboard.get("/")[1]
+        assert "<noscript><p>c: DOWN.  Unreachable members may" in dashboard.get("/")[1]
 
 
 @needs_browser
@@ -192,7 +192,7 @@ def test_the_page_shows_the_essential_status_without_javascript():
         ("given healthy", "good", "Tolerates 1 failure"),
         ("given healthy\nfailed etcd-2", "warning", "Tolerates no failure"),
         # Two of the three members are unreachable.
-        (NO_QUORUM, "bad", "no quorum"),
+        (NO_QUORUM, "bad", "Unreachable members may still serve"),
         ("given healthy\nfailed etcd-2 etcd-3", "bad", "Clients cannot write"),
         ("given healthy\nreplace etcd-2", "good", "Next: "),
         # An operator has closed the cluster for writes.

@@ -18,6 +18,7 @@ from etcdmesos.simulation.faults.outages import (
 from etcdmesos.simulation.faults.records import FlagForgotten, RecordLost, RecordRolledBack
 from etcdmesos.simulation.faults.targets import BareMountPoint
 from etcdmesos.simulation.options import Cores, Options
+from etcdmesos.simulation.simulated.advice_follower import LAST_RESORT_SECONDS
 from etcdmesos.simulation.simulated.etcd.world import EtcdClient
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.sweep.operations import lose_data
@@ -169,7 +170,13 @@ def a_successor_lacks_the_flag(cores: Cores | None = None) -> World:
 
 def the_operator_reseeds_beside_a_newer_backup(cores: Cores | None = None) -> World:
     """The request accepts only the loss of what is unreachable."""
-    world = the_survivor_is_older_than_the_backup(cores, auto_reseed=False)
+    world = _cluster_with_writes(
+        cores, agents=3, keeps_sandboxes=True, backup_interval=1800.0, auto_reseed=False
+    )
+    world.operator.intervene_when_asked()
+    # The status asks to reconnect the others first, so they stay off until the operator gives up.
+    world.inject(SurvivorOlderThanBackup(pick=0, seconds=LAST_RESORT_SECONDS + 60.0))
+    world.run(LAST_RESORT_SECONDS + 200.0)
     assert saved_record(world).reseeds[-1].by_operator
     return world
 
