@@ -232,6 +232,9 @@ class Code(enum.Enum):
 
     # Rebuilding the record
     REBUILDING_RECORD = "rebuilding the record"
+    WAITING_FOR_MEMBER_LIST = (
+        "waiting for one of {tasks} to return etcd's member list, which requires quorum[: {said}]"
+    )
     SEVERAL_FRAMEWORKS = (
         "several frameworks have tasks of cluster {cluster} ({frameworks}): tear down all but one"
         "[, and list the others in -start-empty (their IDs, in the same order: {origins})]"

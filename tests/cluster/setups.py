@@ -18,6 +18,15 @@ HELD_SURVIVOR = (
 )
 """Two of three members fail, and the reseed stops the survivor after its snapshot."""
 
+REBUILD_BESIDE_QUORUM = """\
+    state fw-1=etcd-1-1,etcd-2-1,etcd-3-1
+    subscribed fw-1
+    state fw-1=etcd-1-1,etcd-2-1,etcd-3-1
+    running etcd-1 etcd-2 etcd-3 reconciled
+    copies
+    tick 1"""
+"""A scheduler with -rebuild-record finds three running members, and asks for their data."""
+
 
 def stage_after(*directives: str) -> Stage:
     """Run `directives` on a new stage, and return the stage."""

@@ -719,7 +719,7 @@ class Stage(
                 self.feed(event, f"{task_id} has revision {report.revision}")
 
     def _copy_report(self, task_id: str, texts: dict[str, str]) -> CopyReport:
-        """Return the reply with the options of `copy`.  It has a note only if that was requested."""
+        """Return the reply with the options of `copy`.  It has a note only on request."""
         lines = map(short.command, self.issued_commands)
         questions = [line for line in lines if f" describe_copy {task_id}@" in line]
         assert questions, f"{task_id} was not asked"

@@ -20,6 +20,7 @@ from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.protocol.orders import CertificateRequest, NewCertificate, decode, encode
 from tests.cluster import make
+from tests.cluster.setups import REBUILD_BESIDE_QUORUM
 from tests.cluster.stage import Stage
 
 
@@ -223,8 +224,7 @@ def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
     for line in (f"starting {members}", f"running {members}", f"etcd {members}", "tick 1", "wiped"):
         stage.play(line)
     stage.settings = make.settings(tls=tls, run_mode=RunMode.REBUILD)
-    for line in ("start", "record none", "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1", "tick 1"):
-        stage.play(line)
+    stage.play(f"start\nrecord none\n{REBUILD_BESIDE_QUORUM}")
     list_commands = [
         command for command in stage.issued_commands if isinstance(command, ListMembers)
     ]

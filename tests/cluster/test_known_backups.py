@@ -146,7 +146,8 @@ def rebuilt_scheduler():
     script = opening_directives("rebuild_wiped", 99).replace(
         "=rebuild", "=rebuild backups=yes keep=1"
     )
-    stage = stage_after(script)
+    # The backup target does not answer, so the rebuild goes on without it after 30 s.
+    stage = stage_after(f"{script}\ntick 30\nrunning etcd-1 etcd-2 etcd-3 reconciled\ntick 3")
     assert stage.model.phase == "healthy"
     return stage
 

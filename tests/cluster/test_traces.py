@@ -16,7 +16,7 @@ from tests.cluster.earlier_cluster import (
     acts_on_origin_flag,
     bootstraps_on_offers,
 )
-from tests.cluster.setups import stage_after
+from tests.cluster.setups import REBUILD_BESIDE_QUORUM, stage_after
 
 EARLIER_ORIGIN = origin_of("fw-0")
 START_EMPTY = f"'start_empty=[\"{EARLIER_ORIGIN}\"]'"
@@ -116,7 +116,7 @@ def test_a_rebuild_with_too_small_a_size_keeps_all_members_also_after_a_restart(
         wiped
         start size=1 run_mode=rebuild
         record none""")
-    stage.play("state fw-1=etcd-1-1,etcd-2-1,etcd-3-1\ntick 1")
+    stage.play(REBUILD_BESIDE_QUORUM)
     assert (len(stage.stored.members), stage.stored.target_size) == (3, 3)
     stage.play("start size=1\nrecord stored")
     assert stage.stored.target_size == 3

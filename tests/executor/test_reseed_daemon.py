@@ -13,8 +13,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
-from etcdmesos.simulation.simulated.etcd.world.py
-etcdmesos.adapters.etcd.progress import prove_progress
+from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.protocol.orders import (
     CheckLog,
     DescribeCopy,

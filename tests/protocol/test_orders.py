@@ -107,8 +107,10 @@ def test_a_newer_optional_field_is_encoded_only_when_set() -> None:
         ),
         (
             CopyReport(task_id="t", epoch=1, generation=2),
-            b'{"cluster_id": "", "down": "", "epoch": 1, "generation": 2, "reason": "", '
-            b'"revision": 0, "sandbox": "", "seeded": 0, "task_id": "t", "type": "copy_report"}',
+            (
+                b'{"cluster_id": "", "down": "", "epoch": 1, "generation": 2, "reason": "", '
+                b'"revision": 0, "sandbox": "", "seeded": 0, "task_id": "t", "type": "copy_report"}'
+            ),
         ),
     ],
 )

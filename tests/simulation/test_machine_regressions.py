@@ -90,6 +90,7 @@ def test_a_reseed_keeps_a_running_voter_whose_sandbox_is_not_in_the_record():
     state.inject(fault=("UsersSwitched", 1176, 4.0), wait=0.3)
     state.inject(fault=("AgentDrained", 478, 60.0), wait=40.0)
     state.inject(fault=("LaunchFails", 2806, 60.0), wait=0.3)
+    state.world.operator.reseed()  # against the advice to reconnect the majority first
     state.teardown()
     assert any(leftover.backup for leftover in state.world.ledger.saved_record.leftovers)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.known import mark_returned
 from etcdmesos.cluster.lost_record.building import member_without_task
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.state.model import Context, with_leftovers
@@ -16,13 +17,13 @@ def keep_unknown_tasks(context: Context) -> Context:
     volume_size = max((member.volume_size for member in record.members), default=0.0)
     for task_id, status in context.model.stray_tasks().items():
         report, name = context.model.task_view(task_id).copy_report, member_name(task_id)
-        if report is None or report.cluster_id == record.cluster_id:
-            continue
+        if report is None or report.cluster_id == record.cluster_id or report.revision <= 1:
+            continue  # revision 1 has no writes, as after an abandoned bootstrap
         if report.generation >= record.generation or record.member(name) or record.leftover(name):
             continue  # a command of this generation has stopped it, or another task has its data
         entry = next((entry for entry in report.members if name and entry.name == name), None)
         if member := entry and member_without_task(entry, record, volume_size):
             member = evolve(with_reported_task(member, status), sandbox=report.sandbox)
             leftover = unread_leftover(member, record, context.model.unix_time(context.now))
-            context = with_leftovers(context, evolve(leftover, returned=True))
+            context = with_leftovers(context, mark_returned(context.model, leftover, context.now))
     return context

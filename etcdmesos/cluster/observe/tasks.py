@@ -87,7 +87,8 @@ def apply_status(context: Context, status: TaskStatus) -> Context:
     context = context.update(record=with_volume_report(context.model.record, status))
     member = context.model.record.member_of_task(status.task_id)
     if member is None:
-        if previous is None or previous.unreachable:
+        is_leftover = context.model.record.leftover_of_task(status.task_id) is not None
+        if not is_leftover and (previous is None or previous.unreachable):
             context = context.update_task_view(status.task_id, appeared=True)
         return _handle_stray_update(context, status)
     context = _track_member_loss(context, member, previous, status)

@@ -170,7 +170,7 @@ reasons:
   leftover_unreadable: >-
     If you need those writes, copy the data from that path [before Mesos deletes
     it](guide/mesos.md#how-long-a-sandbox-is-kept)
-  no_tasks_to_rebuild_from: >-
+  waiting_for_member_list, no_tasks_to_rebuild_from: >-
     Check `-cluster-name` and `-mesos-role`, and that the members' agents are running and reachable.  If no member's data
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
   reading_copies: >-

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from attrs import evolve
 
 from etcdmesos.cluster.lost_record.building import SKIPPED_GENERATIONS
@@ -9,7 +11,7 @@ from etcdmesos.cluster.queries import copies, stale_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import undo
 from etcdmesos.cluster.reseed.decisions import UndoSaved
-from etcdmesos.cluster.safety import acts, leftovers, recovery, seed_choice
+from etcdmesos.cluster.safety import acts, gate, leftovers, recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
@@ -57,6 +59,9 @@ def discards_a_seed_that_serves() -> Cores:
     cores = with_safety_rules(
         {acts.DiscardSeed: lambda *_: Granted()}, reset_stage_timers=lambda context: context
     )
+    # The executor would keep the seed, unless the command says that the operator has given it up.
+    giving_up_writes = partial(gate.hold_command, gives_up_writes=True)
+    cores = with_patched_module(cores, gate, hold_command=giving_up_writes)
     return evolve(
         cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER_SECONDS))
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from etcdmesos.backups.manifest import Manifest
-from etcdmesos.cluster.lost_record import plan
+from etcdmesos.cluster.lost_record import choice
 from etcdmesos.cluster.queries import copies, new_cluster
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.simulation.options import Cores
@@ -15,8 +15,7 @@ def rebuilds_only_with_a_quorum() -> Cores:
     """Plant a bug: rebuilding a lost record waits for a quorum, although nothing restarts the
     members without a record."""
     real_controllers = with_safety_rules({})  # replaces no rule
-    # Never conclude that quorum is gone, which would make it read the member list from disk.
-    return with_patched_module(real_controllers, plan, _no_quorum_confirms=lambda *_: False)
+    return with_patched_module(real_controllers, choice, newest_copy=lambda _: None)
 
 
 @planted("acknowledged_writes_are_kept", "intact_majorities_are_kept")

@@ -152,7 +152,9 @@ def _run_in(world: World, case: RecordCase) -> schedule.Outcome:
         recovered = case.setup.recover(world)
         judge = RecordJudge(world, recovered.cluster_id)
         _replace_record(world, case, recovered)
-        world.run(SEED_ABSENCE_SECONDS[case.seed_fate])
+        for _ in range(int(SEED_ABSENCE_SECONDS[case.seed_fate] / POLL_SECONDS)):
+            world.run(POLL_SECONDS)
+            judge.read_status()
         world.mesos.power_on(recovered.seed_host)
         world.mesos.start_agent(recovered.seed_host)
         world.run(RETURN_SECONDS)

@@ -3,6 +3,9 @@
 The rule: a cluster serves, and each acknowledged write is served by it, or is kept and reported.
 It does not matter which cluster acknowledged the write, or whether the scheduler admits a loss.
 
+If Mesos shows nothing of the cluster, no scheduler can name the disk.  A write on an intact disk
+then counts as reported if the status warned of such disks before the operator restored a backup.
+
 The one exception is what the reseed or restore itself gave up: writes that the replaced cluster
 acknowledged before the record was replaced, and that the new cluster did not have then.  Those are
 missing with an intact record, too.  What the old data acknowledges afterwards is not excused.
@@ -14,11 +17,12 @@ from collections.abc import Iterator
 
 from attrs import frozen
 
+from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.status import report
 from etcdmesos.cluster.status.leftovers import lost_write_warnings
-from etcdmesos.cluster.status.why import why
+from etcdmesos.cluster.status.why import reasons, why
 from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Invariant, Violation
 from etcdmesos.simulation.oracles.data import format_keys
@@ -55,6 +59,14 @@ class RecordJudge:
         old_writes = [w for w in world.ledger.acknowledged.values() if w.cluster != new_cluster_id]
         self._old_cluster_ids = {write.cluster for write in old_writes}
         self._given_up = {write.key for write in old_writes if write.key not in inherited}
+        self._was_warned_of_disks = False
+
+    def read_status(self) -> None:
+        """Note whether a scheduler that finds no trace of the cluster warns of newer data."""
+        model = self._world.scheduler.model
+        if model is not None and model.phase == "bootstrapping":
+            codes = {reason.code for reason in reasons(model, self._world.scheduler.now)}
+            self._was_warned_of_disks |= Code.DISKS_MAY_BE_NEWER in codes
 
     def count_writes_to_old_data(self) -> int:
         """Return how many writes the replaced cluster has acknowledged since the record changed."""
@@ -72,12 +84,14 @@ class RecordJudge:
         if model is None or served is None:
             raise Violation(Invariant.ADVICE, CLUSTER_SERVES, f"none serves; status {status}")
         directories = list(_intact_directories(world))
+        restored_despite_warning = self._was_warned_of_disks and model.record.restores
         lost = [
             write
             for key, write in world.ledger.acknowledged.items()
             if key not in served
             and key not in self._given_up
             and not _is_kept_and_reported(world, model, write, directories)
+            and not (restored_despite_warning and any(key in d.keys for d in directories))
         ]
         if lost:
             kept = ", ".join(leftover.name for leftover in model.record.leftovers) or "none"
