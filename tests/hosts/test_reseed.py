@@ -27,12 +27,12 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
         wait_for(lambda: cluster.status()["reseeds"], "the reseed is complete")
         ledger.wait_for_writes()
         cluster_id = cluster.status()["cluster_id"]
-        bed.power_off([members[seed]])
+        bed.power_off([members[seed], node])  # a running scheduler would remember the reseed
     on_seed = ledger.acknowledged().keys() - before_reseed
     before_return = volumes(bed)
 
     # While the seed's machine is off, nothing shows that the old majority has been replaced.
-    bed.power_on(lost)
+    bed.power_on([*lost, node])
     ledger.wait_for_writes([bed["app1"]])
     bed.power_on([members[seed]])
     outdated = "the record is older than the cluster"

@@ -59,6 +59,11 @@ def test_cluster_becomes_healthy_again_after_each_badly_timed_fault(
     ) == EXPECTED_GENERATION_AND_SIZE[scenario]
 
 
+def test_members_of_an_abandoned_bootstrap_are_not_kept():
+    world = rare_timings.an_abandoned_bootstrap_returns()
+    assert saved_record(world).leftovers == ()
+
+
 def test_a_reseed_from_a_survivor_with_a_full_disk_completes_once_space_is_freed() -> None:
     """etcd-1 and etcd-2 die.
 

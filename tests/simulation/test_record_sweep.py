@@ -19,6 +19,7 @@ from etcdmesos.simulation.world import World
         "record-reseed-off/alone/sandboxes/no-backups/lost/off",
         "record-reseed-off/alone/volumes/no-backups/no-quorum/reboots",
         "record-reseed-off/alone/volumes/backups/measuring/runs",
+        "record-reseed-cut/alone/sandboxes/no-backups/before/runs",
         "record-reseed-cut/alone/volumes/no-backups/lost/late",
         "record-reseed-cut/alone/volumes/no-backups/before/late",
         "record-reseed-cut/joined/volumes/no-backups/holding/runs",

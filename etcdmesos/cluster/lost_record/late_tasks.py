@@ -16,9 +16,10 @@ def keep_unknown_tasks(context: Context) -> Context:
     record = context.model.record
     volume_size = max((member.volume_size for member in record.members), default=0.0)
     for task_id, status in context.model.stray_tasks().items():
-        report, name = context.model.task_view(task_id).copy_report, member_name(task_id)
-        if report is None or report.cluster_id == record.cluster_id or report.revision <= 1:
-            continue  # revision 1 has no writes, as after an abandoned bootstrap
+        view, name = context.model.task_view(task_id), member_name(task_id)
+        report = view.copy_report
+        if not view.appeared or report is None or report.cluster_id == record.cluster_id:
+            continue
         if report.generation >= record.generation or record.member(name) or record.leftover(name):
             continue  # a command of this generation has stopped it, or another task has its data
         entry = next((entry for entry in report.members if name and entry.name == name), None)
@@ -26,4 +27,5 @@ def keep_unknown_tasks(context: Context) -> Context:
             member = evolve(with_reported_task(member, status), sandbox=report.sandbox)
             leftover = unread_leftover(member, record, context.model.unix_time(context.now))
             context = with_leftovers(context, mark_returned(context.model, leftover, context.now))
+            context = context.update_task_view(task_id, appeared=False)  # so that a release lasts
     return context

@@ -366,7 +366,7 @@ class Leftover:
     @property
     def has_no_lost_writes(self) -> bool:
         """Return whether the data was measured, and the next cluster started with all of it."""
-        return 0 < self.revision <= self.shared_revision
+        return 0 < self.revision <= max(self.shared_revision, 1)  # revision 1 has no writes
 
     @property
     def removed_as_corrupt(self) -> bool:

@@ -130,11 +130,8 @@ def lost_write_warnings(model: Model) -> Iterator[tuple[str, Reason]]:
 
 
 def _has_lost_writes(leftover: Leftover) -> bool:
-    """Return whether a former member has writes that the current cluster lacks.
-
-    `base` is the revision that the cluster started from, or 0 if it started from unrelated data.
-    """
-    return leftover.revision > leftover.shared_revision
+    """Return whether a former member has writes that the current cluster lacks."""
+    return leftover.revision > 0 and not leftover.has_no_lost_writes
 
 
 def leftover_history(before: Record, after: Model) -> Iterator[HistoryEntry]:

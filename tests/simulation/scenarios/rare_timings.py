@@ -125,8 +125,8 @@ def an_abandoned_bootstrap_returns(cores: Cores | None = None) -> World:
         _cut(world, pairs)
 
     def hang() -> None:
-        for name, executor in executors_by_member(world).items():
-            if name not in [member.name for member in saved_record(world).members]:
+        for executor in world.executors.running:
+            if executor.container.executor_id in world.scheduler.model.pending_kills:
                 executor.core.pause()
 
     _after_command(world, Launch, lambda: world.clock.call_after(0.3, cut_off))
