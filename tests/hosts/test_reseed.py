@@ -37,7 +37,7 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     bed.power_on([members[seed]])
     outdated = "the record is older than the cluster"
     wait_for(lambda: outdated in cluster.status()["why"], "the status asks for a rebuild")
-    report(cluster.ctl("status"))
+    assert cluster.status()["verdict"]["state"] != "healthy"
     assert volumes(bed) >= before_return
 
     bed.heal()

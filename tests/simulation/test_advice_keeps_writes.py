@@ -22,6 +22,8 @@ from etcdmesos.simulation.faults.dead_ends import GC_DELAY_SECONDS, AgentsGetNew
 from etcdmesos.simulation.faults.majorities import MajorityCutOff, hosts_with_executors
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.schedule import healthy
+from etcdmesos.simulation.sweep.record_cases import Setup
+from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.dead_ends import (
     VOLUMES,
     assert_ends_healthy,
@@ -176,3 +178,20 @@ def test_a_paused_scheduler_warns_that_the_sandboxes_of_dead_members_will_be_del
         executor.kill()
     wait_until(world, lambda: last_copies_finding(world).count(" on agent-") == 3, 10.0)
     assert "copy the members' data now" in last_copies_finding(world)
+
+
+def test_the_verdict_is_not_healthy_while_an_outdated_record_has_a_quorum():
+    setup = Setup("record-reseed-off", "alone", "volumes", "no-backups")
+    world = World(setup.options(), write=print, oracles=False)
+    recovered = setup.recover(world)
+    world.mesos.power_off(recovered.seed_host)
+    for agent in set(world.mesos.agents) - {recovered.seed_host}:
+        world.mesos.power_on(agent)
+    world.mesos.fail_over(down=1.0)
+    world.records.restore(recovered.versions["before"])
+    world.run(30.0)
+    world.mesos.power_on(recovered.seed_host)
+    world.run(30.0)
+    verdict = status(world)["verdict"]
+    assert verdict["label"] == "at risk"
+    assert verdict["text"].endswith("but the record is outdated.")

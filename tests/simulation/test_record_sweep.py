@@ -23,6 +23,7 @@ from etcdmesos.simulation.world import World
         "record-reseed-cut/alone/volumes/no-backups/lost/late",
         "record-reseed-cut/alone/volumes/no-backups/before/late",
         "record-reseed-cut/joined/volumes/no-backups/holding/runs",
+        "record-restore-living/alone/sandboxes/backups/before/long-off",
         "record-restore-living/alone/volumes/backups/holding/reboots",
         "record-restore-living/alone/volumes/backups/seeding/long-off",
     ],

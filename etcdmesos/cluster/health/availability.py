@@ -168,6 +168,7 @@ def _state_with_commits(model: Model, now: float) -> State:
     if (
         members_disagree(model)
         or model.record.lost_revision
+        or _record_outdated(model)
         or any(member.replace_reason == BY_NEW_AGENT for member in model.record.members)
         or seed_serves(model, now)
         or performance.slow

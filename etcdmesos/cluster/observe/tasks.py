@@ -24,6 +24,7 @@ from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.launch_config import NEW_HOSTNAME_KEY
 from etcdmesos.cluster.queries.members import dead_names, seconds_silent
 from etcdmesos.cluster.queries.missing_data import found_no_data
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
 from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record, member_name
 from etcdmesos.cluster.reason import Reason, member_death_reason
@@ -90,6 +91,8 @@ def apply_status(context: Context, status: TaskStatus) -> Context:
         is_leftover = context.model.record.leftover_of_task(status.task_id) is not None
         if not is_leftover and (previous is None or previous.unreachable):
             context = context.update_task_view(status.task_id, appeared=True)
+            if is_half_rebuilt(context.model.record):  # the master's state has its sandbox
+                context = context.update(mesos=evolve(context.model.mesos, read_state_at=0.0))
         return _handle_stray_update(context, status)
     context = _track_member_loss(context, member, previous, status)
     finished_loading = (

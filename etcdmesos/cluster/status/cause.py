@@ -10,6 +10,7 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import seconds_silent
 from etcdmesos.cluster.queries.open_files import members_out_of_connections
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member
@@ -36,7 +37,9 @@ def incident_cause(model: Model, now: float) -> str:
 
 
 def describe_endangered_data(model: Model) -> str:
-    """Return a clause on lost revisions, or on members that Mesos no longer manages, or ""."""
+    """Return a clause on an outdated record, lost revisions or unmanaged members, or ""."""
+    if newer_than_record(model):
+        return "the record is outdated"
     if model.record.lost_revision:
         return f"the cluster has fallen below revision {model.record.lost_revision}"
     names = [m.name for m in model.record.members if m.replace_reason == BY_NEW_AGENT]
