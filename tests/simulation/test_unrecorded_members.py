@@ -107,3 +107,16 @@ def test_a_learner_that_a_rebuilt_record_lacks_keeps_its_volume_while_etcd_lists
     assert [leftover.name for leftover in saved_record(world).leftovers] == ["etcd-4"]
     world.run(10.0)
     assert_ends_healthy(world, writes)
+
+
+@pytest.mark.parametrize("disks", [{}, VOLUMES], ids=["sandboxes", "volumes"])
+def test_a_rebuild_does_not_take_members_for_dead_whose_agents_have_new_ids(disks):
+    """The tasks that should read their data fail, because the members still use it."""
+    world, writes = cluster_with_writes(**disks)
+    assert world.inject(AgentsGetNewIds(pick=PICK_ETCD_2_AND_3, seconds=0.2))
+    assert world.inject(RecordLost(pick=0, seconds=0.0))
+    world.run(5.0)
+    wait_until(world, lambda: saved_record(world).served)
+    world.run(5.0)
+    assert world.scheduler.model.availability.writable
+    assert_ends_healthy(world, writes)

@@ -30,7 +30,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.cluster.state.migration import Move, MoveStage
-from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.record import (
     UNKNOWN_AGENT_PREFIX,
     Leftover,
@@ -196,7 +196,8 @@ def _listed_members(
         elif name in copies:
             # No etcd task matches, or a later task, launched only to read the data, now holds it.
             launched = None if latest_labels is None else latest_labels.member()
-            yield _member_from_copy(entry, copies[name].member, launched, record)
+            member = _member_from_copy(entry, copies[name].member, launched, record)
+            yield _with_unproven_exits(member, [recorded_task(task) for task, _ in tasks])
         else:
             yield member_without_task(entry, record, volume_size)
 
@@ -215,6 +216,19 @@ def _name_of_entry(entry: ListedMember, name_by_peer_url: dict[str, str]) -> str
 def _has_reader_task(copy: Leftover | None) -> bool:
     """Return whether a member's data is now with a task that was launched only to read it."""
     return copy is not None and READS_ONLY_KEY in copy.member.launch_config
+
+
+def _with_unproven_exits(member: Member, earlier_tasks: Sequence[RecordedTask]) -> Member:
+    """Add the tasks that may still run, if the member's last task has failed to read their data.
+
+    That happens if their agent has a new ID.  The failure then counts as a failed restart.
+    """
+    last = member.tasks[-1]
+    may_still_run = [task for task in earlier_tasks if not task.final_state and task.id != last.id]
+    if not (may_still_run and last.final_state) or member.data_gone:
+        return member
+    restart = evolve(last, launch_config=without(last.launch_config, READS_ONLY_KEY))
+    return evolve(member, tasks=(*may_still_run, restart))
 
 
 def _leftovers_to_keep(

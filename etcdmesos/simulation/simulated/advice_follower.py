@@ -235,6 +235,8 @@ class AdviceFollower:
         model = world.scheduler.model
         if model is None or model.settings.run_mode is RunMode.REBUILD:
             return None
+        if "search for it again" in step.message and self._attempts[step] > 1:
+            return None  # a second search has found nothing either
         restore = world.settings.restore
         if "without -restore-from" in step.message:
             restore = evolve(restore, source=None)
