@@ -491,7 +491,7 @@ events:
 
 verdicts:
   healthy: Clients can write, and no member has failed.  Planned work may be in progress.
-  at_risk: Clients can write, but a member has failed, is slow, or has different data.
+  at_risk: Clients can write, but a member has failed, is slow, or has different data; or the record is outdated.
   down: Clients cannot write from the scheduler's machine.  A majority that is only unreachable may still serve others.
   unknown: This scheduler cannot test writes, for example because it is a standby or has just started.
   starting: The cluster is being bootstrapped.

@@ -88,8 +88,8 @@ tick 20"""
 
 def test_explain_prints_advice_that_two_problems_share_only_once(capsys):
     """After quorum is lost, two reasons refer to the same runbook."""
-    majority_dead = QUORUM_LOST.replace("unreachable etcd-2", "failed etcd-2")
-    text = ctl_output(capsys, majority_dead.replace("tick 20", "tick 5"), "explain")
+    none_serves = QUORUM_LOST.replace("etcd-2 ", "") + "\nfailed etcd-2"
+    text = ctl_output(capsys, none_serves, "explain")
     assert re.search(
         r"^quorum_lost .*\nnot_serving .*\n    What to do: Find out", text, re.MULTILINE
     )
