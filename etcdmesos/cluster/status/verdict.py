@@ -34,14 +34,18 @@ def verdict(model: Model, now: float) -> dict[str, Any]:
     """Return the field `verdict` of /v1/status: whether clients can write, and since when."""
     current = availability(model, now)
     known = current.state is not State.UNKNOWN
-    may_serve_others = current.state is State.DOWN and unreachable_majority(model)
     return {
         "state": current.state.value,
         "label": verdict_label(current.state.value),
-        "writable": None if may_serve_others else current.writable,
+        "writable": None if _may_serve_unseen(model, current.state) else current.writable,
         "since": iso(model.settings.wall_clock + current.since) if known else "",
         "text": _verdict_text(model, now),
     }
+
+
+def _may_serve_unseen(model: Model, state: State) -> bool:
+    """Return whether the scheduler cannot write, but an unreachable majority may still serve."""
+    return state is State.DOWN and bool(unreachable_majority(model))
 
 
 def _verdict_text(model: Model, now: float) -> str:
@@ -51,7 +55,7 @@ def _verdict_text(model: Model, now: float) -> str:
         return "The scheduler no longer manages this cluster."
     if current.writable is None and current.state is State.STARTING:
         return "The cluster is not ready for clients yet."
-    if current.state is State.DOWN and unreachable_majority(model):
+    if _may_serve_unseen(model, current.state):
         return "Unreachable members may still serve."
     answer = {True: "Clients can write", False: "Clients cannot write", None: "Cannot test writes"}
     return f"{answer[current.writable]}: {_verdict_explanation(model, now)}."
