@@ -92,3 +92,26 @@ def test_a_majority_that_shares_the_survivors_agent_is_replaced_only_if_it_canno
     assert bool(world.observer.copies.census().majority) == (not failures)
     world.run(40.0)
     assert saved_record(world).generation == generation
+
+
+@pytest.mark.parametrize(("size", "killed", "command"), [(1, 1, "restore"), (3, 2, "reseed")])
+def test_intact_data_is_kept_while_the_master_refuses_to_launch_its_members(
+    size: int, killed: int, command: str
+) -> None:
+    """The master answers every restart with TASK_ERROR, for several times -reseed-timeout."""
+    recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
+    world = healthy_cluster(
+        None, 4, cluster_size=size, keeps_sandboxes=True, probe_interval=5.0, **recovery
+    )
+    world.run(20.0)
+    world.mesos.registry.launches_to_refuse = 1000
+    for executor in world.executors.running[:killed]:
+        executor.kill()
+    world.run(150.0)
+    assert world.scheduler.model is not None
+    status = why(world.scheduler.model, world.scheduler.now)
+    assert "Not authorized" in status
+    assert f"accept losing data with etcd-mesos-ctl {command}" in status
+    world.mesos.registry.launches_to_refuse = 0
+    settle(world, 300.0)
+    assert saved_record(world).generation == 1  # no reseed or restore

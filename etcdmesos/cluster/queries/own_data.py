@@ -312,10 +312,10 @@ def deactivated_agents_reason(model: Model, code: Code, members: Iterable[Member
 
 
 def start_blocked_until(model: Model, member: Member) -> float:
-    """Return until when to keep waiting for a member whose executor fails to start etcd.
+    """Return until when to keep waiting for a member whose restarts fail on an offered agent.
 
-    Such a failure shows that the agent is reachable and may have the data, so each one extends the
-    wait.  The result is 0.0 if the last restart did not fail in that way.
+    Mesos has refused the launch, or the executor could not start etcd.  The agent is reachable and
+    may have the data, so each such failure extends the wait.  Otherwise the result is 0.0.
     """
     restart = model.member_view(member.name).restart
     if restart is None or not exited_with_data(model, member):
@@ -324,6 +324,7 @@ def start_blocked_until(model: Model, member: Member) -> float:
     failed_in_executor = (
         last_status.state is TaskState.FAILED and last_status.source == "SOURCE_EXECUTOR"
     )
-    if failed_in_executor and not found_no_data(last_status):
+    refused = last_status.state is TaskState.ERROR
+    if refused or (failed_in_executor and not found_no_data(last_status)):
         return restart.retry_at + reseed_timeout(model)
     return 0.0

@@ -55,8 +55,8 @@ reasons:
     No data is lost yet, so the scheduler does not reseed.  Free resources or disk space on these agents.  `etcd-mesos-ctl
     reseed` accepts the loss instead
   restart_fails: >-
-    The agent is reachable, but the executor cannot start etcd, for example because another program uses the member's
-    port.  The scheduler keeps retrying, and does not reseed or restore
+    The agent is reachable, but Mesos refuses the launch or the executor cannot start etcd, for example because another
+    program uses the member's port.  The scheduler keeps retrying, and does not reseed or restore
   etcd_crashes: >-
     `etcd-mesos-ctl logs` shows why.  If a flag is the cause, [change it](guide/operating.md#change-settings), and run
     `etcd-mesos-ctl restart` for each of these members.  If the data is damaged,
