@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from functools import cache
+from typing import Any
 
-from attrs import evolve, fields, frozen
+from attrs import evolve, fields_dict, frozen
 
 from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, Event
 
@@ -80,7 +82,9 @@ def with_request_started(
     """
     previous = find_request(asked, command)
     others = tuple(request for request in asked if request is not previous)
-    return (*others, evolve(previous or Asked(command=command), under_way=True, every=every))
+    if previous is None:
+        return (*others, Asked(command=command, every=every))
+    return (*others, evolve(previous, under_way=True, every=every))
 
 
 def request_completed_by(asked: Iterable[Asked], event: Event) -> Asked | None:
@@ -111,10 +115,15 @@ def _could_be_completed_by(request: Asked, event: Event) -> bool:
     command = request.command
     if not isinstance(command, event.ends):
         return False
-    command_fields = {field.name for field in fields(type(command))}
-    event_fields = {field.name for field in fields(type(event))}
-    shared = command_fields & event_fields
+    shared = _shared_fields((type(command), type(event)))
     return all(getattr(command, name) == getattr(event, name) for name in shared)
+
+
+@cache
+def _shared_fields(classes: tuple[Any, Any]) -> frozenset[str]:
+    """Return the names of the fields that both attrs classes have."""
+    first, second = map(fields_dict, classes)
+    return frozenset(first.keys() & second.keys())
 
 
 def with_request_completed(
@@ -163,7 +172,7 @@ def _delay_start(request: Asked, event: Event, now: float) -> float:
 
 def _mark_completed(request: Asked, now: float) -> Asked:
     """Return `request` as completed at `now`, with no failures."""
-    return evolve(request, under_way=False, ended_at=now, failures=0, reason="")
+    return Asked(command=request.command, every=request.every, under_way=False, ended_at=now)
 
 
 def _is_stale(request: Asked, now: float) -> bool:

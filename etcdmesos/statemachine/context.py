@@ -25,6 +25,7 @@ NEXT_STEP_DELAY = 0.001
 """Seconds until the next step after a save.  A step must not set a timer with no delay."""
 
 _HOLDS_QUEUE = "etcdmesos.holds_queue"
+_MISSING = object()
 
 
 @frozen(kw_only=True, slots=False)
@@ -43,8 +44,10 @@ class Stateful:
 
     def under_way(self, *kinds: type[Cmd]) -> Cmd | None:
         """Return a command of one of these classes that is in progress, or None."""
-        in_progress = (request.command for request in self.commands_asked if request.under_way)
-        return next((command for command in in_progress if isinstance(command, kinds)), None)
+        for request in self.commands_asked:
+            if request.under_way and isinstance(request.command, kinds):
+                return request.command
+        return None
 
 
 @frozen(kw_only=True)
@@ -198,8 +201,14 @@ class StepContext(Generic[M]):
     None outside `reconcile` actions."""
 
     def update(self, **changes: Any) -> Self:
-        """Return a copy with these fields of the model replaced."""
-        return with_fields(self, {"model": with_fields(self.model, changes)})
+        """Return the context with these fields of the model replaced.
+
+        If the model already has these very objects, it is kept, so memoised queries stay valid.
+        """
+        for name, value in changes.items():
+            if getattr(self.model, name, _MISSING) is not value:
+                return with_fields(self, {"model": with_fields(self.model, changes)})
+        return self
 
     def emit(self, *commands: Command) -> Self:
         """Return a copy that sends `commands` after the step is saved."""

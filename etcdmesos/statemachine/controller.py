@@ -222,6 +222,8 @@ def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: St
     """Raise InvariantBroken if an invariant returns False, or returns or yields a message."""
     for invariant in invariants:
         result = invariant(before, step)
+        if result is None:
+            continue
         if isinstance(result, Iterator | list):
             # Report the first violation.  None, True and "" mean that a check has passed.
             violations = (str(item) for item in result if item not in (None, True, ""))
