@@ -192,10 +192,10 @@ def _members_with_known_volumes(record: Record) -> set[str]:
 
 def volumes_need_offers(model: Model, now: float) -> bool:
     """Return whether offers are needed now to destroy the volumes of former members."""
-    unix_now = model.unix_time(now)
     volumes = model.record.former_volumes
     if not volumes:
         return False
+    unix_now = model.unix_time(now)
     # Also look once an hour, because a volume's agent may return at any time.
     in_first_minute_of_hour = unix_now % 3600 < 60
     if model.record.uninstalling or in_first_minute_of_hour:

@@ -6,6 +6,7 @@ from etcdmesos.cluster.health.replication import members_in_doubt, plan_snapshot
 from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, may_only_be_late, serves
 from etcdmesos.cluster.queries.members import leader_ended, statuses
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.quorum import tolerated_failures, voters
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
@@ -110,6 +111,7 @@ def _election_probe_interval(model: Model, view: MemberView, now: float) -> floa
     return fastest_interval if steps_down_soon else fast_interval
 
 
+@memoised
 def _quorum_has_exited(model: Model) -> bool:
     """Return whether so many voters have exited that the others are not a quorum."""
     members = voters(model.record)

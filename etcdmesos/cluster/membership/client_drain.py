@@ -77,6 +77,8 @@ def _too_slow_for_clients(model: Model, member: Member, now: float) -> bool:
 
 def drains_before_removal(model: Model, now: float) -> bool:
     """Return whether a healthy cluster is moving clients off the voter that it removes next."""
+    if model.client_drain is None:
+        return False
     state = assess(model, now)
     member = next_to_leave(model, state)
     return state.healthy and member is not None and _drain_of(model, member, now) is not None

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -59,6 +60,7 @@ def member_in_planned_removal(record: Record) -> str:
     return ""
 
 
+@memoised
 def max_members(record: Record) -> int:
     """Return how many members are allowed: the target size, plus one during a replacement.
 

@@ -120,11 +120,11 @@ def _update_shortages(context: Context) -> Context:
     for member in members_to_restart(model, context.now):
         if foreign_volume_role(member, model.settings):
             continue  # the volume is reserved for another role, which explains the wait
-        claim = model.record.claim_of(member.name)
-        *_, smallest_choice = resource_choices(model, member)
         # Without an offer from its machine, the last known reason stays.
         shortage = previous = model.member_view(member.name).restart_shortage
         if machine_offers := offers_of_members_machine(offers, member, model.record):
+            claim = model.record.claim_of(member.name)
+            *_, smallest_choice = resource_choices(model, member)
             address_changed = seed_address_problem(model, member, machine_offers[0])
             shortage = address_changed or restart_shortage(
                 machine_offers, as_listed(model, member), smallest_choice, claim
@@ -133,9 +133,9 @@ def _update_shortages(context: Context) -> Context:
             since = previous.since if previous and previous.kind is shortage.kind else context.now
             shortages[member.name] = evolve(shortage, since=since)
     for member in model.record.members:
-        context = context.update_member_view(
-            member.name, restart_shortage=shortages.get(member.name)
-        )
+        shortage = shortages.get(member.name)
+        if shortage != model.member_view(member.name).restart_shortage:
+            context = context.update_member_view(member.name, restart_shortage=shortage)
     return context
 
 

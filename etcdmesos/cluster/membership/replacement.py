@@ -29,6 +29,7 @@ from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.failures import reason_to_replace, reasons_to_replace
 from etcdmesos.cluster.queries.health import Assessment
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.quorum import learner
 from etcdmesos.cluster.queries.replication import kept_until
 from etcdmesos.cluster.reason import Code, Reason
@@ -76,6 +77,7 @@ def entry_of(member: Member, listing: MemberList) -> ListedMember | None:
     return listing.by_id(member.id) if member.id else listing.by_peer_url(member.peer_url)
 
 
+@memoised
 def foreign_entries(record: Record, listing: MemberList) -> tuple[ListedMember, ...]:
     """Return the entries in etcd's member list that are not members in the record."""
     own_ids = {e.id for m in record.members if (e := entry_of(m, listing)) is not None}

@@ -195,6 +195,8 @@ def restart_plans(model: Model, now: float) -> Iterator[RestartPlan]:
     Without a quorum no member can be added, so restarts may use the offers reserved for new
     members.
     """
+    if not model.offers:
+        return
     no_quorum = lacks_usable_quorum(model, now)
     reserved = frozenset[str]() if no_quorum else model.reserved_offers()
     offers = [held.offer for i, held in model.offers.items() if i not in reserved]

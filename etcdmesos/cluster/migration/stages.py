@@ -90,9 +90,9 @@ def _clear_leaving_marks(context: Context) -> Context:
 def _forget_former_external_members(context: Context) -> Context:
     """Drop external members that left long ago, so that the status no longer shows them."""
     record = context.model.record
-    unix_now = context.model.unix_time(context.now)
     if not record.removed_external_members:
         return context
+    unix_now = context.model.unix_time(context.now)
     keep_seconds = context.model.settings.keep_for
     recent = tuple(
         former

@@ -7,6 +7,7 @@ until it is disarmed, even if its member is gone (etcd.io: maintenance, data cor
 from __future__ import annotations
 
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 
@@ -19,6 +20,7 @@ def alarm_kinds(model: Model, member: Member, now: float) -> list[str]:
     return [alarm.kind for alarm in assess(model, now).alarms if alarm.member_id == member.id]
 
 
+@memoised
 def corrupt_ids(model: Model, now: float) -> frozenset[str]:
     """Return the etcd IDs of the corrupt members.
 

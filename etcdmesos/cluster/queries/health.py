@@ -127,15 +127,20 @@ def _largest_agreeing_group(answers: dict[str, MemberHealth]) -> tuple[str, ...]
         name: (answer.cluster_id, answer.leader, answer.term) for name, answer in answers.items()
     }
     votes = list(opinions.values())
+    if len(set(votes)) <= 1:
+        return tuple(answers)
     # Sorted, so that a tie cannot depend on the order in which probes came back.
-    most_common = max(sorted(set(votes)), key=votes.count, default=None)
+    most_common = max(sorted(set(votes)), key=votes.count)
     return tuple(name for name, answer in opinions.items() if answer == most_common)
 
 
 def _stopped_for_reseed(model: Model, member: Member) -> bool:
     """Return whether the member is stopped for the current reseed, which voids its last probe."""
-    reseed, report = model.record.reseed, last_report(model, member)
-    if reseed is None or report is None or report.generation != reseed.generation:
+    reseed = model.record.reseed
+    if reseed is None:
+        return False
+    report = last_report(model, member)
+    if report is None or report.generation != reseed.generation:
         return False
     return report.standing in ETCD_STOPPED_STATES
 

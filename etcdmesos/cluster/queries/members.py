@@ -71,9 +71,8 @@ def leader_ended(model: Model, leader: str) -> bool:
     """
     for member in model.record.members:
         if member.id == leader:
-            task_statuses = statuses(model, member)
             return model.has_exited(member) and not any(
-                status.presumed_gone for status in task_statuses
+                status.presumed_gone for status in statuses(model, member)
             )
     return False
 

@@ -34,6 +34,7 @@ def tolerated_failures(voters: int) -> int:
     return max(0, voters - quorum(voters))
 
 
+@memoised
 def voters(record: Record) -> tuple[Member, ...]:
     """Return the voters of the current configuration, according to the record."""
     return tuple([m for m in record.members if m.role is Role.VOTER and m.step is not Step.ADDING])

@@ -28,6 +28,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_EXPIRY, BY_NO_ANSWER, BY_ROLLOUT, Member
 from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.etcd.versions import parse_version
+from etcdmesos.statemachine.context import with_fields
 
 OUT_OF_MEMORY = "REASON_CONTAINER_LIMITATION_MEMORY"
 """Mesos reports this reason when it kills a task for exceeding its memory limit."""
@@ -47,9 +48,10 @@ def artifacts_with_quorum(model: Model, member: Member) -> Artifacts | None:
     # Prefer the cautious choice, which is safe even without a quorum.  Else try the current etcd.
     artifacts = artifacts_without_quorum(model, member) or model.settings.artifacts
     # Run the checks for a new member with these programs, and at least its former disk and quota.
-    proposed = evolve(
-        model, settings=evolve(_settings_keeping_capacity(model, member), artifacts=artifacts)
-    )
+    settings = _settings_keeping_capacity(model, member)
+    if artifacts is not settings.artifacts:
+        settings = evolve(settings, artifacts=artifacts)
+    proposed = with_fields(model, {"settings": settings})
     if quota_blocker(proposed) is not None:
         return None
     version = parse_version(last_etcd_version(member))
@@ -158,6 +160,8 @@ def _settings_keeping_capacity(model: Model, member: Member) -> Settings:
     if not quota and last_probe is not None and last_probe.db_size > settings.quota_bytes:
         # The quota was not saved.  It was at most a quarter of the disk and the volume (in MiB).
         quota = int((disk + member.volume_size) * 1024 * 1024 / 4)
+    if disk <= settings.disk and quota <= settings.quota_bytes:
+        return settings
     return evolve(
         settings,
         disk=max(settings.disk, disk),

@@ -25,11 +25,11 @@ def disproves_record(model: Model, member: Member) -> bool:
     An abandoned seed proves nothing while that cluster has a quorum, or is being reseeded.
     Otherwise it is the newest copy, which only a rebuilt record can use.
     """
+    if _unexpected_note(model, member) is None:
+        return False
     record = model.record
     cluster_goes_on = record.reseed is not None or not record.quorum_lost_at
-    if cluster_goes_on and holds_abandoned_seed(model, member):
-        return False
-    return _unexpected_note(model, member) is not None
+    return not (cluster_goes_on and holds_abandoned_seed(model, member))
 
 
 def holds_abandoned_seed(model: Model, member: Member) -> bool:

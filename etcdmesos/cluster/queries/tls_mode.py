@@ -7,6 +7,8 @@ kinds of peers.  Then members that use only TLS replace the others one by one.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from attrs import evolve
 
 from etcdmesos.cluster.state.record import Member, Record, Step
@@ -21,9 +23,14 @@ def launch_tls_mode(record: Record, settings: Settings) -> str:
     TLS stays optional while any member has no certificate, because that member could not connect to
     a peer that accepts only TLS.
     """
+    return _tls_mode_beside(record.members, settings)
+
+
+def _tls_mode_beside(members: Iterable[Member], settings: Settings) -> str:
+    """Return the TLS mode of a member to which all of `members` must be able to connect."""
     some_lack_certificate = any(
         member.scheme == "http" and not member.has_optional_tls
-        for member in record.members
+        for member in members
         if member.step is not Step.REMOVING
     )
     configured = configured_tls_mode(settings)
@@ -32,8 +39,7 @@ def launch_tls_mode(record: Record, settings: Settings) -> str:
 
 def final_tls_mode(record: Record, settings: Settings) -> str:
     """Return the TLS mode in which a rollout ends.  It changes all members except external ones."""
-    external = tuple(member for member in record.members if member.is_external)
-    return launch_tls_mode(evolve(record, members=external), settings)
+    return _tls_mode_beside((member for member in record.members if member.is_external), settings)
 
 
 def configured_tls_mode(settings: Settings) -> str:

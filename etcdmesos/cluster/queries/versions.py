@@ -71,6 +71,8 @@ def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | 
     minimum = MIN_UPGRADE_FROM.get(configured_minor, oldest)
     if oldest < minimum:
         return Reason(Code.ETCD_UPGRADE_FIRST, **details, version=format_version(minimum))
+    if configured_minor <= oldest[:2]:
+        return None  # no member would move to a newer minor version
     log_blockers = (
         raft_log_blocker(model, m, versions[m.name])
         for m in model.record.members

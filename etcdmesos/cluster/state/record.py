@@ -544,7 +544,10 @@ class Record:
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name, or None."""
-        return next((m for m in self.members if m.name == name), None)
+        for member in self.members:
+            if member.name == name:
+                return member
+        return None
 
     def unknown_member_blocker(self, name: str) -> str:
         """Return an error message if no member has this name, or "" if one does."""

@@ -37,6 +37,7 @@ from etcdmesos.cluster.queries.health import (
     progressing,
 )
 from etcdmesos.cluster.queries.members import statuses
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.open_files import open_file_warnings
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
@@ -157,6 +158,14 @@ def findings(
     model: Model, health: Assessment, now: float, proxies: Sequence[SeenProxy] = ()
 ) -> list[Finding]:
     """Return everything that is wrong with the cluster, and with `proxies`."""
+    return list(_all_findings(model, health, now, tuple(proxies)))
+
+
+@memoised
+def _all_findings(
+    model: Model, health: Assessment, now: float, proxies: tuple[SeenProxy, ...]
+) -> list[Finding]:
+    """Collect the findings, which several parts of one status report need."""
     if model.record.uninstalling:
         return []  # the members are being stopped on purpose
     configuration = (

@@ -35,6 +35,7 @@ from etcdmesos.cluster.queries.members import (
     seconds_silent,
     statuses,
 )
+from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.new_cluster import name_conflict_blocker
 from etcdmesos.cluster.queries.own_data import restart_blocker
 from etcdmesos.cluster.queries.quorum import has_quorum, learner, voters
@@ -87,6 +88,7 @@ def why(model: Model, now: float) -> str:
     return join_reasons(reasons(model, now))
 
 
+@memoised
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return the reasons why the scheduler is in its current phase.
 
