@@ -5,6 +5,7 @@ Given a scheduler's configuration, it prints the report of `sim_report` instead.
 
 from __future__ import annotations
 
+import gc
 import itertools
 import os
 import sys
@@ -85,6 +86,7 @@ SCHEDULER_FLAGS = tuple(
 
 def main() -> None:
     """Run the program.  The exit status is 1 for a violated invariant, and 2 for bad usage."""
+    gc.set_threshold(50_000)  # a world keeps most of its objects until it ends
     try:
         run_and_exit(PROGRAM, run)
     except (KeyboardInterrupt, BrokenPipeError):

@@ -124,13 +124,14 @@ class ClientWatch:
 
     def connected_voters(self, leader: EtcdProcess) -> list[EtcdProcess]:
         """Return the running voters that the leader is connected to, including itself."""
+        cluster_id, voter_ids = leader.cluster_id, leader.raft.state.voters
         return [
             peer
             for peer in leader.world.processes
             if peer.serving_peers
             and not peer.paused
-            and peer.cluster_id == leader.cluster_id
-            and peer.member_id in leader.raft.state.voters
+            and peer.cluster_id == cluster_id
+            and peer.member_id in voter_ids
             and (peer is leader or self._world.network.connected(peer.host.name, leader.host.name))
         ]
 

@@ -166,11 +166,10 @@ def the_paused_change_nothing(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
 
 def _stays_paused(fact: Stepped) -> bool:
     """Return whether the scheduler is paused both before and after this step."""
-    now = fact.before.unix_time(fact.now)
     pause = fact.before.record.pause
     if pause is None or fact.step.model.record.pause is None:
         return False
-    expired = 0 < pause.until <= now
+    expired = 0 < pause.until <= fact.before.unix_time(fact.now)
     return not expired
 
 

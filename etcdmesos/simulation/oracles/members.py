@@ -319,7 +319,7 @@ def looks_around_before_a_bootstrap(ledger: Ledger, fact: Stepped) -> Iterator[s
     state = ledger.knowledge_of(fact.process).master_state
     recorded_members = (*fact.before.record.members, *fact.before.record.lost_members)
     # With recorded members, the launch is a replacement or a restore, and not a bootstrap.
-    if not _launches_without_data(fact) or state is None or recorded_members:
+    if state is None or recorded_members or not _launches_without_data(fact):
         return
     if state.outstanding_agents:
         yield f"a bootstrap starts while {state.outstanding_agents} agents are outstanding"

@@ -42,12 +42,12 @@ def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings
     killed_now = {command.task_id for command in fact.step.commands if isinstance(command, Kill)}
-    answered = {task_id for task_id, view in model.task_views.items() if view.copy_report}
     retry_limit = settings.grace + settings.kill_again + 1.0
     for task_id in sorted(knowledge.live_tasks):
         if model.record.member_or_leftover_of_task(task_id) is not None or task_id in killed_now:
             continue
-        if model.task_view(task_id).describe_requests.count and task_id not in answered:
+        view = model.task_view(task_id)
+        if view.describe_requests.count and not view.copy_report:
             asked_for = fact.now - max(knowledge.alive_since[task_id], model.phase_since)
             if asked_for <= MAX_DESCRIBE_REQUESTS * settings.order_again + 1.0:
                 continue

@@ -91,7 +91,7 @@ class State:
 
     def has_alarm(self, alarm: str) -> bool:
         """Return whether `alarm` is active for any member."""
-        return any(raised == alarm for _, raised in self.alarms)
+        return bool(self.alarms) and any(raised == alarm for _, raised in self.alarms)
 
     def hash_at(self, revision: int) -> int:
         """Return the hash of the data up to `revision`, like HashKV.

@@ -227,11 +227,7 @@ class Master(master.Master):
             ),
             outstanding_agents=len(master_records.recovered),
             unreachable_agents=len(master_records.registry.unreachable),
-            frameworks=tuple(
-                self._to_listed_framework(framework)
-                for framework in master_records.frameworks.values()
-                if framework.info["name"] == framework_name and not self._registry.frameworks_hidden
-            ),
+            frameworks=self.listed_frameworks(framework_name),
             withheld=dict.fromkeys(deactivated, "deactivation"),
             idle_volumes=only_volumes(
                 possible_offer(slave_full(master_records, agent), role)
@@ -251,6 +247,13 @@ class Master(master.Master):
             ),
             agents_due_at=master_records.start_time + self.settings.reregister_timeout,
         ).without_overdue_agents(self.clock.now)
+
+    def listed_frameworks(self, name: str) -> tuple[ListedFramework, ...]:
+        """Return the frameworks with this name that /state lists."""
+        if self.recovering or self._registry.frameworks_hidden:
+            return ()
+        named = (f for f in self.records.frameworks.values() if f.info["name"] == name)
+        return tuple(map(self._to_listed_framework, named))
 
     def maintenance_schedule(self) -> tuple[MachineWindow, ...]:
         """Return the contents of /maintenance/schedule."""

@@ -140,11 +140,11 @@ class Application:
         it could be the first member of a reseed that was never verified.
         """
         world = self._world
-        state = world.mesos.master.state(world.settings.framework_name)
-        tasks = [task for framework in state.frameworks for task in framework.tasks]
+        frameworks = world.mesos.master.listed_frameworks(world.settings.framework_name)
+        tasks = [task for framework in frameworks for task in framework.tasks]
         voters = world.observer.clients.connected_voters(leader)
         executors = (world.executors.find_by_task(task.id) for task in tasks)
         only_voters = all(executor and executor.etcd in voters for executor in executors)
         all_running = all(task.state is TaskState.RUNNING for task in tasks)
-        supervised = any(framework.active and framework.tasks for framework in state.frameworks)
+        supervised = any(framework.active and framework.tasks for framework in frameworks)
         return only_voters and all_running and (len(tasks) > 1 or supervised)
