@@ -23,6 +23,7 @@ from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.schedule import Outcome, Report
+from etcdmesos.simulation.shrink import as_test, shrink
 from etcdmesos.simulation.swarm import draw
 
 from . import scheduler_flags, sim_report
@@ -169,7 +170,18 @@ def _replay(values: dict[str, Any]) -> int:
     """Run the simulation of -seed again, print its trace, and return the exit status."""
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
-    return _finish_replay(schedule.run(options, _buggy_step_functions(values), print))
+    cores = _buggy_step_functions(values)
+    return _finish_replay(_with_test(schedule.run(options, cores, print), cores))
+
+
+def _with_test(outcome: Outcome, cores: Cores | None) -> Outcome:
+    """If a seed has failed, add a test with only the faults that matter to its violation."""
+    if not outcome.violation:
+        return outcome
+    shrunk = shrink(outcome, cores)
+    kept = f"{len(shrunk.script.faults)} of its {len(outcome.script.faults)} faults"
+    test = as_test(shrunk)
+    return evolve(outcome, violation=f"{outcome.violation}\n\n# The same with {kept}:\n{test}")
 
 
 def _finish_replay(outcome: Outcome) -> int:
@@ -188,9 +200,14 @@ def _run_many(values: dict[str, Any]) -> int:
     started_at = time.monotonic()
     last_progress_at = 0.0
     runs = _seeds_or_cases(values)
+    cores = _buggy_step_functions(values)
     for seed_or_case, outcome in _simulate_all(values, runs, started_at):
+        # Shrinking takes many runs, so only the first seed that fails an oracle gets it.
+        is_new = all(outcome.oracle != earlier.oracle for earlier in report.violations)
         report.add(outcome)
-        if outcome.violation:
+        if outcome.violation and is_new and isinstance(seed_or_case, int):
+            _print_violation(values, seed_or_case, _with_test(outcome, cores))
+        elif outcome.violation:
             _print_violation(values, seed_or_case, outcome)
         if sys.stderr.isatty() and time.monotonic() - last_progress_at > PROGRESS_SECONDS:
             last_progress_at = time.monotonic()
@@ -248,9 +265,8 @@ def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, O
     def outcome(seed_or_case: Run) -> Outcome:
         if isinstance(seed_or_case, sweep.AnyCase):
             return sweep.run(seed_or_case, buggy_state_machines)
-        return schedule.run(
-            draw(seed_or_case, registered(), values["cluster_size"]), buggy_state_machines
-        )
+        options = draw(seed_or_case, registered(), values["cluster_size"])
+        return schedule.run(options, buggy_state_machines)
 
     return [(seed_or_case, outcome(seed_or_case)) for seed_or_case in runs]
 

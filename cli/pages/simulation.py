@@ -11,6 +11,7 @@ import attrs
 
 from etcdmesos.simulation import faults
 from etcdmesos.simulation.faults import Fault
+from etcdmesos.simulation.faults.disasters import DISASTERS
 from etcdmesos.simulation.options import Options
 
 from . import markdown as md
@@ -43,6 +44,7 @@ the scheduler is cancelled if that scheduler exits first.
 | container | A member's executor with its etcd.  "A majority is killed" refers to containers |
 | the scheduler | The active scheduler |
 | one agent | Any agent, with or without a member |
+| disaster | After the second one, [less is required](../internals/simulator.md#two-kinds-of-run) |
 | any machine | Also the master, ZooKeeper, a scheduler or the clients |
 
 A *long outage* lasts until Mesos marks an agent unreachable (5 times `ping_timeout`), plus
@@ -95,6 +97,8 @@ def _faults_in(module: str) -> list[type[Fault]]:
 def _fault_row(fault: type[Fault]) -> tuple[str, str]:
     """Return a fault's table row, without the arguments that all faults have in common."""
     lines = [_first_paragraph(fault.__doc__ or "")]
+    if fault.name in DISASTERS:
+        lines[0] = f"**Disaster.** {lines[0]}"
     if attrs.fields_dict(fault).keys() != attrs.fields_dict(Fault).keys():
         common = _argument_rows(Fault)
         own = (row for row in _argument_rows(fault) if row not in common)

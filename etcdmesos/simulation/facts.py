@@ -248,8 +248,6 @@ class Committed(Fact):
     """A leader committed an entry, while a cluster of a later generation had begun."""
 
     token: str
-    by_hand: bool
-    """An operator has changed a member list directly in etcd at some time in this world."""
 
 
 @frozen(kw_only=True)
@@ -356,6 +354,8 @@ class Copy:
     """The longest such time in this world."""
     destroyed: bool = False
     """The copy is gone only because the product deleted it, or let its task exit."""
+    released: bool = False
+    """The operator has released it, or marked its agent as gone."""
     member: str = ""
     """The name of the member, if this is its own data and nothing else."""
     unproven: frozenset[str] = frozenset()
@@ -406,7 +406,9 @@ class CopyDestroyed(Fact):
 class LossAccepted(Fact):
     """A scheduler has accepted an operator's request that may lose writes."""
 
-    request: Literal["reseed", "restore", "restore -over-living", "restore -cancel", "uninstall"]
+    request: Literal[
+        "reseed", "restore", "restore -over-living", "restore -cancel", "uninstall", "-start-empty"
+    ]
     member: str = ""
     """The member whose data the operator has chosen for a reseed."""
 
@@ -419,6 +421,31 @@ class DataAtRest(Fact):
     keys: frozenset[str] | None
     """The keys of the newest cluster that has a leader, or None if no cluster has one."""
     census: Census
+
+
+@frozen(kw_only=True)
+class StatusRead(Fact):
+    """An operator reads the status's findings."""
+
+    warns_of_loss: bool
+    cleared: bool = False
+    """The operator has acknowledged the earlier warnings, or a fault has replaced the record."""
+
+
+@frozen(kw_only=True)
+class WriteTried(Fact):
+    """At the end of a run, a client has sent a write to every etcd that runs."""
+
+    accepted_by: frozenset[str]
+    """The IDs of the clusters that have acknowledged it."""
+    succeeded: bool
+    """Whether a member that `/members` lists has acknowledged it."""
+    reported_writable: bool
+    """Whether `/healthz` said all the time that the cluster accepts writes."""
+    copy_is_usable: bool = True
+    has_operator: bool = True
+    moved_out: bool = False
+    """Whether all members run outside Mesos, after the operator's `move-out`."""
 
 
 # Wrong values in the members' data

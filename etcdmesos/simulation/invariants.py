@@ -238,6 +238,10 @@ class Invariant(enum.Enum):
     APPLIED = """Members are launched with the applied settings, whichever scheduler is active,
         unless a rollout has failed or is being undone.  A member that restarts without a request
         keeps its options."""
+    LOSSES_SHOWN = "The operator is told of every acknowledged write that the cluster has lost."
+    ONE_CLUSTER = """One cluster serves. A replaced cluster accepts writes only if the operator took
+        that risk by a policy or a command, and not once faults have stopped."""
+    OTHERS = "Nothing that belongs to another framework is deleted or written to."
 
     def __init__(self, *parts: str) -> None:
         """Take the invariant's text, optionally preceded by the ID under which it was released."""

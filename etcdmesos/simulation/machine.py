@@ -119,6 +119,7 @@ class ClusterMachine(RuleBasedStateMachine):
         """Start a cluster.  An option that is not given has the first value of its `choices`."""
         simplest = {name: values[0] for name, values in self.choices.items()}
         self.world = World(_world_options(**{**simplest, **options}), self.cores, self._write)
+        self.world.counts_disasters = True
         watch = RecoveryWatch(self.world.ledger)
         self.world.listeners.append(watch.see)
         self.reached = watch.reached

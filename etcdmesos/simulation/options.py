@@ -103,10 +103,16 @@ class Options(FaultPlan):
     """The master's `--agent_ping_timeout`.  An agent is unreachable after five of them."""
     keeps_sandboxes: bool = False
     """Whether agents keep the sandboxes of dead tasks, or delete them at once as on a full disk."""
+    served_note: bool = True
+    """Whether the note that the cluster has served outlasts the record, as in `-artifact-dir`."""
     one_volume_per_agent: bool = False
     """Whether an agent's disk is too small for a second volume."""
     early: bool = False
     """Whether faults begin before the cluster has been healthy."""
+    first_writes: int = 0
+    """How many writes the client makes before the faults begin, unless they begin `early`."""
+    one_disaster: bool = False
+    """Whether `schedule.run` draws at most one disaster."""
     write_pause: float = 2.0
     """The average time between two writes of the client."""
     database_keys: int = 0

@@ -7,10 +7,9 @@ cluster with volumes is uninstalled, which must leave nothing behind.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
-from collections.abc import Callable, Mapping
-
-from attrs import define, field, frozen
+from collections.abc import Callable
 
 from etcdmesos.cluster.corruption.schedule import MAX_STRETCH
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker
@@ -22,14 +21,21 @@ from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.engine.virtual_world import PICK_RANGE, inject_random_faults
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.invariants import ImpossibleWorld, Runaway, Violation
-from etcdmesos.simulation.judging import not_run
+from etcdmesos.simulation.observers import outside_watch
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.oracles.change_log import unrestorable_problem
 from etcdmesos.simulation.oracles.corruption import corruption_problem
+from etcdmesos.simulation.oracles.promises import (
+    SEVERAL_DISASTERS,
+    Loss,
+    missing_writes,
+    why_not_recovered,
+)
 from etcdmesos.simulation.oracles.writes import liveness_problem
+from etcdmesos.simulation.outcome import Outcome, Report, Script
 from etcdmesos.simulation.world import World
 
-__all__ = ["Outcome", "Report", "healthy", "run", "run_scenario", "settle", "uninstall"]
+__all__ = ["Outcome", "Report", "Script", "healthy", "run", "run_scenario", "settle", "uninstall"]
 
 
 STARTUP_TIMEOUT_SECONDS = 60.0
@@ -48,55 +54,27 @@ STABLE_SECONDS = 4.0
 """A world counts as settled only if it is still settled after this time."""
 
 
-@frozen(kw_only=True)
-class Outcome:
-    """The result and the statistics of one run."""
-
-    options: Options
-    violation: str = ""
-    oracle: str = ""
-    """The name of the oracle that found the violation."""
-    simulated_seconds: float
-    steps: int
-    faults: Mapping[str, int]
-    faults_skipped: Mapping[str, int] = field(factory=dict)
-    phases: Mapping[str, int]
-    checks: Mapping[str, int]
-    writes: int
-    """The number of acknowledged writes."""
-    writes_to_old_data: int = 0
-    """In the record sweep: the writes that a replaced cluster took after the record went back."""
-
-    @property
-    def oracles_not_run(self) -> list[str]:
-        """The names of the oracles (invariant checks) that never ran."""
-        return not_run(self.checks)
-
-    @property
-    def counts(self) -> bool:
-        """Whether this counts as a full run: healthy once, with at least 5 faults and 100 steps."""
-        return (
-            self.phases.get("healthy", 0) > 0
-            and sum(self.faults.values()) >= 5
-            and self.steps >= 100
-        )
-
-
 def run(
     options: Options,
     cores: Cores | None = None,
     write: Callable[[str], object] | None = None,
+    script: Script | None = None,
 ) -> Outcome:
     """Run the simulated world that `options` describes.
 
     `cores` is the code under test, by default the real one.  `write` receives each trace line.
+    A `script` replaces the random faults.
     """
     world = World(options, cores, write)
     world.observer.harm.sees_all_faults = True
+    world.counts_disasters = True
 
     def scenario() -> None:
         world.start()
-        _inject_faults(world)
+        if script is None:
+            _inject_faults(world)
+        else:
+            _follow(world, script)
         settle(world)
         _finish_migration(world)
         # With persistent volumes, also check that an uninstall leaves nothing behind.
@@ -107,6 +85,7 @@ def run(
             and record.framework_id
             and not uninstall_blocker(record)
         ):
+            _wait_for_agents(world)
             uninstall(world)
 
     return run_scenario(world, scenario)
@@ -138,6 +117,10 @@ def run_scenario(world: World, scenario: Callable[[], None]) -> Outcome:
         phases=world.ledger.phases,
         checks=world.ledger.checks,
         writes=world.workload.acknowledged,
+        disasters=world.disasters(),
+        missing_writes=world.missing_writes,
+        not_recovered=world.not_recovered,
+        script=Script(tuple(world.fault_times), world.healed_at or world.clock.now + POLL_SECONDS),
     )
 
 
@@ -152,7 +135,18 @@ def _inject_faults(world: World) -> None:
             world.inject(kind(pick=world.seed, seconds=world.options.fault_seconds))
     if not world.options.early:
         wait_for_startup(world)
-    inject_random_faults(world, world.options, registered())
+        world.run(world.options.first_writes * world.options.write_pause)
+    limit = 1 if world.options.one_disaster else math.inf
+    inject_random_faults(world, world.options, registered(), lambda f: world.disasters(f) <= limit)
+
+
+def _follow(world: World, script: Script) -> None:
+    """Inject each of the script's faults at its time, and run until its end."""
+    for time, fault in script.faults:
+        if time > world.clock.now:
+            world.clock.run_until(time)
+        world.inject(fault)
+    world.clock.run_until(script.end)
 
 
 def wait_for_startup(world: World) -> None:
@@ -179,11 +173,23 @@ def settle(world: World, within: float = SETTLE_TIMEOUT_SECONDS) -> None:
     if world.trace.on and settled.model is not None:
         world.say("at rest", f"{settled.model.phase}: {why(settled.model, settled.now)}")
     # Let the oracles check the final data, state and change log.
+    world.missing_writes = _count_missing_writes(world)
+    outside_watch.read_status(world, settled.model, settled.now)
     world.see(world.observer.final_data())
     world.see(settled)
     if (log := world.observer.log.final_state()) is not None:
         world.see(log)
         _fetch_restore_points(world)
+    tried = outside_watch.try_write(world, copy_is_left=set(world.missing_writes) == {Loss.DOWN})
+    world.see(tried)
+    world.not_recovered = "" if tried.succeeded else why_not_recovered(world.ledger, tried)
+    if settled.model is not None and liveness_problem(settled, settled.model):
+        world.not_recovered = SEVERAL_DISASTERS  # in any other run, that was a violation
+
+
+def _count_missing_writes(world: World) -> dict[str, int]:
+    losses = missing_writes(world.ledger, world.observer.final_data()).values()
+    return dict(Counter(loss.value for loss, _ in losses))
 
 
 def _run_until_settled(world: World, until: float) -> None:
@@ -218,6 +224,13 @@ def _finish_migration(world: World) -> None:
         settle(world)
 
 
+def _wait_for_agents(world: World) -> None:
+    """Let all agents register again, because a rebuilt record may not know of their volumes."""
+    outages = [world.observer.copies.reachability.outage(agent) for agent in world.mesos.agents]
+    until = world.clock.now + STARTUP_TIMEOUT_SECONDS
+    world.clock.run_while(lambda: any(outage.ongoing for outage in outages), until)
+
+
 def uninstall(world: World) -> None:
     """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
     # A deactivated agent offers no volumes, so the scheduler could only name them.
@@ -246,6 +259,12 @@ def _is_settled(world: World) -> bool:
     state = world.observer.final_state()
     if liveness_problem(state, model) or corruption_problem(state, model):
         return False
+    is_operated = state.operator and not model.record.uninstalling
+    if state.corrupt_alarm and is_operated:
+        return False  # the operator has yet to disarm it
+    must_recover = is_operated and not world.ledger.data.several_disasters
+    if must_recover and not state.commits and set(_count_missing_writes(world)) == {Loss.DOWN}:
+        return False
     if state.lost_majority and external_members(model.record):
         return False  # the operator may yet declare the external members dead, to recover
     # Exactly one scheduler must be active, and the cluster not closed to writes (`closure`).
@@ -265,89 +284,10 @@ def _is_settled(world: World) -> bool:
 def _only_keeps_data(model: Model, task_id: str) -> bool:
     """Return whether the task only keeps a former member's data beside a healthy cluster.
 
-    The data's revision must be known, and the data must be backed up if backups are enabled.
+    Unless the data is damaged, it must have been measured, and backed up if backups are enabled.
     """
     leftover = model.record.leftover_of_task(task_id)
-    if leftover is None or leftover.released or not leftover.revision:
+    if leftover is None or leftover.released or model.phase != "healthy":
         return False
-    return model.phase == "healthy" and (model.settings.backups is None or bool(leftover.backup))
-
-
-@define
-class Report:
-    """The totals of many runs: their faults, phases, checks and speed."""
-
-    schedules: int = 0
-    full_schedules: int = 0
-    """The number of runs that reached healthy, with at least 5 faults and 100 steps."""
-    simulated_seconds: float = 0.0
-    steps: int = 0
-    writes: int = 0
-    faults: Counter[str] = field(factory=Counter)
-    phases: Counter[str] = field(factory=Counter)
-    checks: Counter[str] = field(factory=Counter)
-    violations: list[Outcome] = field(factory=list)
-    faults_skipped: Counter[str] = field(factory=Counter)
-    writes_to_old_data: int = 0
-
-    def add(self, outcome: Outcome) -> None:
-        """Add one run to the totals."""
-        self.schedules += 1
-        self.full_schedules += outcome.counts  # a bool: whether it counts as a full run
-        self.simulated_seconds += outcome.simulated_seconds
-        self.steps += outcome.steps
-        self.writes += outcome.writes
-        self.writes_to_old_data += outcome.writes_to_old_data
-        self.faults.update(outcome.faults)
-        self.faults_skipped.update(outcome.faults_skipped)
-        self.phases.update(outcome.phases)
-        self.checks.update(outcome.checks)
-        if outcome.violation:
-            self.violations.append(outcome)
-
-    def text(self, seconds: float, *, counters: bool = True) -> str:
-        """Return the summary of all runs, which took `seconds`.  `counters` adds counts by name."""
-        days = self.simulated_seconds / 86400
-        full = (
-            f"{self.full_schedules} of them full (reached healthy, at least 5 faults and 100 steps)"
-        )
-        work = f"{self.steps:,} steps, {self.writes:,} acknowledged writes"
-        speed = f"{self.simulated_seconds / seconds:,.0f} times real time, in {seconds:.1f} s"
-        lines = [
-            f"schedules   {self.schedules}, {full}",
-            f"simulated   {self.simulated_seconds:,.0f} s ({days:.1f} days), {work}",
-            f"rate        {self.schedules / seconds:.1f} schedules/s, {speed}",
-        ]
-        if self.writes_to_old_data:
-            lines.append(f"old data    took {self.writes_to_old_data:,} writes under an old record")
-        unchecked = not_run(self.checks)
-        if counters:
-            lines += _format_counts("faults", self.faults)
-            lines += _format_counts("skipped", self.faults_skipped)
-            lines += _format_counts("phases", self.phases)
-            lines += _format_counts("checks", self.checks)
-            lines += [f"not checked {', '.join(unchecked)}"] if unchecked else []
-        else:
-            lines += [
-                f"faults      {self.faults.total():,}",
-                f"skipped     {self.faults_skipped.total():,}",
-                f"not checked {len(unchecked)} of {len(self.checks)} oracles; -verbose lists them",
-            ]
-        lines.append(f"violations  {len(self.violations)}")
-        return "\n".join(lines)
-
-
-def _format_counts(title: str, counts: Mapping[str, int]) -> list[str]:
-    """Return the nonzero counts as wrapped lines after `title`, highest first."""
-    highest_first = sorted(counts.items(), key=lambda item: (-item[1], item[0]))
-    entries = [f"{name} {count:,}" for name, count in highest_first if count]
-    lines = []
-    line = ""
-    for entry in entries:
-        if line and len(line) + len(entry) > 84:
-            lines.append(line)
-            line = ""
-        line = f"{line}, {entry}" if line else entry
-    lines.append(line or "none")
-    first, *rest = lines
-    return [title.ljust(12) + first, *(" " * 12 + text for text in rest)]
+    is_saved = model.settings.backups is None or bool(leftover.backup)
+    return bool(leftover.removed_as_corrupt or leftover.failure or (leftover.revision and is_saved))

@@ -15,6 +15,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.change_log.tail import TAIL_BYTES
 from etcdmesos.cluster.state.settings import ReseedPolicy
+from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.simulation.engine.virtual_world import (
     FAULT_DURATIONS,
     FAULT_PAUSES,
@@ -22,7 +23,9 @@ from etcdmesos.simulation.engine.virtual_world import (
     draw_fault_weights,
 )
 from etcdmesos.simulation.faults import dead_ends, recoveries, registered
+from etcdmesos.simulation.faults.disasters import DISASTERS
 from etcdmesos.simulation.options import Options
+from etcdmesos.simulation.simulated.scheduler.configuration import MASTER
 
 __all__ = ["draw"]
 
@@ -100,11 +103,16 @@ RESTORE_SHARE = 0.6
 RESTORE_FROM_SHARE = 0.15
 """The share of the worlds with restores that start from an earlier cluster's backup."""
 DISASTER_SHARE = 0.25
-"""Worlds that often lose a majority, all members or the record."""
+"""The share of the even seeds that soon lose a majority, all members or the record."""
 LOSS_FAULTS = ("MajorityKilled", KILL_ALL_FAULT, "RecordLost", "RecordRolledBack")
-"""The faults that count as disasters, in addition to the group `disasters`."""
+"""The faults that are frequent in those worlds, in addition to the group `disasters`."""
 DISASTER_ODDS = 0.5
 """A world with disasters has this many of them for each other fault."""
+REAL_SITE_SHARE = 0.4
+"""The share of the even seeds that have the default timeouts, zones, and a write every second."""
+REAL_SITE_FAULTS = ((4.0, 8), (15.0, 5), (60.0, 3), (150.0, 2))
+"""Pairs of a mean pause and a number of faults.  Frequent probes would make longer runs slow."""
+WRITES_DURING_FAULTS = 40
 PREPARED_SHARE = 0.6
 """The share of the worlds with disasters that have backups.  The same share has volumes."""
 DEAD_END_SHARE = 0.19
@@ -135,8 +143,67 @@ def draw(
 ) -> Options:
     """Generate the options for `seed`, with a random subset of `faults` (by default, of all).
 
-    `cluster_size` overrides the drawn size without shifting the other random choices.  Each feature
-    has its own random generator; a label passed to `_draw_group`, like "set back", only seeds it.
+    An even seed has at most one disaster, and an odd one usually has more.  `cluster_size`
+    overrides the drawn size without shifting the other random choices.
+    """
+    if seed % 2:
+        options = draw_world(seed, faults, cluster_size, disaster_share=1.0)
+        weights = {name: w * HIGH_WEIGHT for name, w in options.faults.items() if name in DISASTERS}
+        options = evolve(options, faults={**options.faults, **weights})
+    else:
+        options = _with_one_disaster(draw_world(seed, faults, cluster_size))
+    # Give clients something to lose, even in a short run.  Faults that begin `early` prevent that.
+    run_seconds = options.fault_pause * options.faults_wanted
+    options = _with_write_pause(options, max(0.25, run_seconds / WRITES_DURING_FAULTS))
+    return evolve(options, first_writes=12, early=options.early and seed % 3 == 0)
+
+
+def _with_write_pause(options: Options, longest: float) -> Options:
+    """Shorten the pause between writes, and give the change log memory for the further writes."""
+    pause = min(options.write_pause, longest)
+    tail_bytes = min(TAIL_BYTES, round(options.tail_bytes * options.write_pause / pause))
+    return evolve(options, write_pause=pause, tail_bytes=tail_bytes)
+
+
+def _with_one_disaster(options: Options) -> Options:
+    """Return a world that must recover, and in many cases has a real site's timeouts and zones."""
+    random = Random(f"one disaster {options.seed}")  # noqa: S311 (nothing secret)
+    if not options.faults:
+        return options
+    # These worlds have no obstacle that would outlast the faults.
+    options = evolve(options, one_disaster=True, operator=True, backups_lost=False, neighbour=False)
+    if options.restore_from:
+        options = evolve(options, etcd_version=ETCD_VERSIONS[-1])  # the backups' version
+    if random.random() >= REAL_SITE_SHARE:
+        return options
+    fault_pause, faults_wanted = random.choice(REAL_SITE_FAULTS)
+    defaults = SchedulerConfig(master=MASTER)
+    return evolve(
+        options,
+        probe_interval=defaults.probe_interval_seconds,
+        probe_jitter=PROBE_JITTER,
+        reseed_timeout=defaults.reseed_timeout,
+        session_timeout=defaults.zk_session_timeout_seconds,
+        bootstrap_limit=180.0,
+        ping_timeout=15.0,
+        zones=options.zones or 3,
+        early=False,
+        write_pause=1.0,
+        tail_bytes=TAIL_BYTES,
+        fault_pause=fault_pause,
+        faults_wanted=faults_wanted,
+    )
+
+
+def draw_world(
+    seed: int,
+    faults: Collection[str] | None = None,
+    cluster_size: int | None = None,
+    disaster_share: float = DISASTER_SHARE,
+) -> Options:
+    """Generate a world with any number of disasters, which `draw` then adapts to its kind of run.
+
+    A label passed to `_draw_group`, like "set back", only seeds that feature's random generator.
     """
     random = Random(f"swarm {seed}")  # noqa: S311 (nothing secret)
     kinds = registered()
@@ -157,7 +224,7 @@ def draw(
         agents = max(agents, 2 * size)
     fault_pause = random.choice(FAULT_PAUSES)
     min_interval = MIN_INTERVAL_FACTOR * fault_pause
-    disasters = _draw_disasters(seed, groups["disasters"], faults)
+    disasters = _draw_disasters(seed, disaster_share, groups["disasters"], faults)
     # Worlds with disasters have their own chance of backups and volumes to recover from.
     backup_share = PREPARED_SHARE if disasters else BACKUP_SHARE
     volume_share = PREPARED_SHARE if disasters else VOLUME_SHARE
@@ -259,10 +326,12 @@ def allows(options: Options, group: str) -> bool:
     return True
 
 
-def _draw_disasters(seed: int, fault_names: list[str], allowed: Collection[str]) -> list[str]:
-    """Draw up to three severe faults, such as a lost majority or record.  Most seeds get none."""
+def _draw_disasters(
+    seed: int, share: float, fault_names: list[str], allowed: Collection[str]
+) -> list[str]:
+    """Draw up to three severe faults, such as a lost majority or record."""
     random = Random(f"disasters {seed}")  # noqa: S311 (nothing secret)
-    if not fault_names or random.random() >= DISASTER_SHARE:
+    if not fault_names or random.random() >= share:
         return []
     choices = [*fault_names, *(name for name in LOSS_FAULTS if name in allowed)]
     return random.sample(choices, min(3, len(choices)))
@@ -284,7 +353,7 @@ def _with_dead_end(options: Options, fault_names: list[str]) -> Options:
     kind = registered()[name]
     if kind in dead_ends.NEED_VOLUMES and not options.volume_size:
         options = evolve(options, volume_size=max(VOLUME_SIZES_MIB))
-    if kind is dead_ends.VolumesForgotten and options.seed % 2:
+    if kind is dead_ends.VolumesForgotten and options.seed % 4 in (1, 2):
         options = evolve(options, mount_disks=MOUNT_DISKS)
     if kind is dead_ends.PortsTakenAfterPowerCut:
         options = evolve(options, volume_size=0.0)  # ports are reserved together with a volume

@@ -15,13 +15,16 @@ from attrs import evolve
 
 from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.executor.settings import PROBE_INTERVAL
+from etcdmesos.simulation.accidents import Fault
 from etcdmesos.simulation.engine.channel import Channels
 from etcdmesos.simulation.engine.clock import ProcessClock
 from etcdmesos.simulation.engine.virtual_world import VirtualWorld
 from etcdmesos.simulation.facts import Fact
+from etcdmesos.simulation.faults.disasters import count_disasters
 from etcdmesos.simulation.judging import Judge, not_run
 from etcdmesos.simulation.observers.narrator import Narrator
 from etcdmesos.simulation.observers.observer import Observer, WatchedExecutor
+from etcdmesos.simulation.observers.outside_watch import read_status_after_save
 from etcdmesos.simulation.options import Cores, Options, real_cores
 from etcdmesos.simulation.oracles import Ledger, registered
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT, Storage
@@ -77,11 +80,16 @@ class World(VirtualWorld):
         self.settings = self.initial_settings
         """The settings of the next scheduler that starts.  Faults and the operator change them."""
         self.healed_at = 0.0
-        """The time at which `heal` ended all faults."""
+        """The time at which `heal` first ended all faults."""
+        self.counts_disasters = False
+        """Whether less is required after a second disaster.  Random runs set this."""
+        self.missing_writes: dict[str, int] = {}
+        self.not_recovered = ""
+        """`schedule.settle` sets these two as in `Outcome`."""
         self.narrator = Narrator(self.trace)
         self.ledger = Ledger(self.settings)
         self._judge = Judge(self.ledger, registered() if oracles else ())
-        self.listeners: list[Callable[[Fact], None]] = []
+        self.listeners: list[Callable[[Fact], None]] = [partial(read_status_after_save, self)]
         """The hooks that receive each fact after the oracles have accepted it."""
         self.etcd = EtcdWorld(self.clock, self.network, self.hosts, self.random)
         self.etcd.bulk_data = BulkData(
@@ -180,6 +188,16 @@ class World(VirtualWorld):
         for listener in self.listeners:
             listener(fact)
 
+    def inject(self, fault: Fault) -> bool:
+        """Inject a fault now, or skip it if it is not available.  Return True if injected."""
+        injected = super().inject(fault)
+        self.ledger.data.several_disasters = self.counts_disasters and self.disasters() > 1
+        return injected
+
+    def disasters(self, *further: Fault) -> int:
+        """Return the number of disasters among the injected faults and the `further` ones."""
+        return count_disasters((*(fault for _, fault in self.fault_times), *further))
+
     def when(self, kind: type[Fact], number: int, act: Callable[[], object]) -> None:
         """Call `act` after `number` more events of class `kind`, unless faults have stopped."""
         seen = itertools.count(1)
@@ -244,7 +262,7 @@ class World(VirtualWorld):
 
     def heal(self) -> None:
         """End all faults, repair the network and the machines, and run all services again."""
-        self.healed_at = self.clock.now
+        self.healed_at = self.healed_at if self.healed else self.clock.now
         self._end_faults()
         self.zookeeper.start_servers()
         self.zookeeper.write_fault = None

@@ -97,7 +97,7 @@ def test_the_summary_is_short_unless_it_is_verbose(capsys, monkeypatch):
     first, *middle, last = capsys.readouterr().out.splitlines()
     assert first.startswith("schedules   1,")
     assert last == "violations  0"
-    assert len(middle) <= 5
+    assert len(middle) <= 8
     sim.run(["-seeds=1", "-cluster-size=1", "-verbose"])
     # Only the verbose summary lists the invariants by name.
     assert "no_stray_survives" in capsys.readouterr().out
@@ -119,3 +119,10 @@ def test_all_simulator_processes_exit_when_a_worker_or_the_parent_is_killed(vict
         assert process.returncode == 1
         assert errors.startswith("etcd-mesos-sim: a worker process has died")
         assert errors.count("\n") == 1
+
+
+def test_the_first_seed_that_fails_an_oracle_is_printed_as_a_test(capsys):
+    assert sim.run(["-seeds=2", "-planted-bug=a_standby_takes_the_record_over"]) == 1
+    errors = capsys.readouterr().err
+    assert errors.count("replay: etcd-mesos-sim -seed=") == 2
+    assert errors.count("\ndef test_") == 1

@@ -12,7 +12,7 @@ from attrs import evolve
 from etcdmesos.simulation import planted, schedule
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.swarm import draw
+from etcdmesos.simulation.swarm import draw_world
 
 COMMAND = ".venv/bin/python -m tests.simulation.recorded_seeds"
 SEEDS_FILE = Path(__file__).with_suffix(".json")
@@ -34,7 +34,10 @@ def options_for_recorded_seed(seed: int) -> Options:
     excluded_groups += ("settings", "unreported")
     faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(
-        draw(seed, faults), compare_interval=0.0, change_log_interval=0.0, static_reservations=()
+        draw_world(seed, faults),
+        compare_interval=0.0,
+        change_log_interval=0.0,
+        static_reservations=(),
     )
 
 

@@ -92,7 +92,7 @@ def test_the_status_says_that_clients_cannot_write_if_the_majority_is_dead():
 
 def test_the_advice_to_restore_after_a_lost_record_says_where_to_look_for_newer_data():
     """The power cut also gives the agents new IDs, so the scheduler cannot know the machines."""
-    world, _ = cluster_with_writes(**BACKUPS)
+    world, _ = cluster_with_writes(served_note=False, **BACKUPS)
     assert world.inject(registered()["RecordLostInPowerCut"](pick=15, seconds=5.0))
     world.run(600.0)  # The master waits for the agents' old IDs.
     wait_until(world, lambda: "-restore-from=latest" in status_text(world))

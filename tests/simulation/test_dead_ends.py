@@ -433,6 +433,7 @@ def test_a_rebuild_sends_the_operator_to_the_disks_of_forgotten_volumes():
     Only the operator can find the data, so no cluster may start.
     """
     world, _ = cluster_with_writes(**VOLUMES)
+    world.counts_disasters = True
     assert world.inject(faults.VolumesForgotten(pick=ALL))
     assert world.inject(RecordLost())
     wait_until(world, lambda: "look for the data on the agents' disks" in status_text(world))

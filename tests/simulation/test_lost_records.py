@@ -625,7 +625,7 @@ def test_a_lost_site_does_not_start_empty_while_its_backup_target_fails() -> Non
 
     Once the target answers, the old cluster's backups must block an empty bootstrap.
     """
-    world = cluster_on_volumes(volume_size=0.0, backup_interval=1800.0)
+    world = cluster_on_volumes(volume_size=0.0, backup_interval=1800.0, served_note=False)
     world.mesos.remove_framework(saved_record(world).framework_id)
     world.run(5.0)
     world.storage.refusing = True

@@ -2,6 +2,7 @@
 
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.machine import ClusterMachine
+from tests.simulation.scenarios.lost_records import allow_empty_start
 
 
 def test_restarts_that_could_not_be_saved_do_not_lead_to_a_reseed():
@@ -55,6 +56,7 @@ def test_the_record_of_an_earlier_framework_does_not_hide_the_running_cluster():
     state = ClusterMachine()
     state.start(options={"cluster_size": 1, "backup_interval": 0.0})
     state.cause_recovery(fault=("ExecutorKilled", 0, 1.0), saves=None)
+    allow_empty_start(state.world)
     state.cause_recovery(fault=("RecordLostInPowerCut", 266, 1.0), saves=None)
     state.cause_recovery(fault=("RecordRolledBack", 5, 1.0), saves=None)
     state.check_recovery()

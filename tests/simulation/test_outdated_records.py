@@ -9,7 +9,7 @@ from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.faults.records import RecordRolledBack
 from etcdmesos.simulation.schedule import run, settle
-from etcdmesos.simulation.swarm import draw
+from etcdmesos.simulation.swarm import draw_world
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.lost_records import (
     RESEED_TIMEOUT,
@@ -122,4 +122,4 @@ def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volum
 
 def test_a_late_report_that_the_cluster_served_does_not_hide_the_other_members_data():
     """This seed's random faults once led to a reseed that replaced an intact majority."""
-    assert not run(evolve(draw(8764360), static_reservations=())).violation
+    assert not run(evolve(draw_world(8764360), static_reservations=())).violation

@@ -12,7 +12,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.queries import health, quorum
-from etcdmesos.simulation import schedule
+from etcdmesos.simulation import oracles, schedule
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted import PlantedBug, registered
@@ -122,6 +122,7 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "reseeds_members_that_hang": data_losses.all_members_hang,
     "a_reseed_request_accepts_every_loss": data_losses.the_operator_reseeds_beside_a_newer_backup,
     "lost_writes_expire": data_losses.lost_writes_are_ignored_for_two_days,
+    "hides_its_losses": data_losses.the_survivor_lacks_writes,
     "trusts_an_old_record": data_losses.an_old_record_returns,
     "adds_beside_a_disagreement": corruption.a_follower_dies_beside_a_damaged_leader,
     "backs_up_without_comparing": corruption.a_value_is_corrupted_before_a_backup,
@@ -155,7 +156,6 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "replaces_a_member_that_hashes": large_clusters.a_large_database_is_compared,
     "acts_after_suspension": simple_failures.a_member_dies_while_zookeeper_is_away,
     "kicks_the_other_off": simple_failures.a_replaced_scheduler_wakes_up,
-    "reconciles_once": simple_failures.agents_are_slow_to_find_a_new_master,
     "counts_the_quorum_from_the_target_size": simple_failures.a_third_dies_before_two_are_replaced,
     "takes_the_volume_that_is_there": simple_failures.the_volume_of_a_removed_member_returns,
     "never_gives_a_learner_up": simple_failures.a_learner_dies,
@@ -185,7 +185,6 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "removes_beside_the_unstarted": a_voter_dies_while_a_member_is_added,
     "restarts_whoever_is_to": a_restart_would_cost_the_quorum,
     "restores_again_and_again": the_newest_backup_is_damaged,
-    "forgets_who_was_lost": the_newest_backup_is_damaged,
     "takes_an_undone_rollout_for_a_stopped_one": a_rollout_is_undone,
     "takes_an_unknown_epoch_for_its_own": a_takeover_is_contested,
     "takes_the_first_survivor": one_survivor_lags,
@@ -278,6 +277,25 @@ def test_an_expected_oracle_catches_each_bug_with_its_recorded_seed(bug: Planted
         pytest.fail(
             f"seed {seed} is stale ({oracle or 'no oracle'} failed): {advice}", pytrace=False
         )
+
+
+@pytest.mark.parametrize(
+    ("promise", "bug"),
+    [
+        ("acknowledged_writes_are_kept", "takes_the_first_survivor"),
+        ("losses_are_shown", "hides_its_losses"),
+        ("one_cluster_serves", "leftovers_keep_serving"),
+        ("a_write_succeeds", "refuses_the_advised_reseed"),
+        ("others_are_unharmed", "checks_only_the_cluster_name"),
+    ],
+)
+def test_each_promise_catches_a_bug_without_any_other_oracle(promise, bug, monkeypatch):
+    only_promise = [oracle for oracle in oracles.registered() if oracle.name == promise]
+    monkeypatch.setattr("etcdmesos.simulation.world.registered", lambda: only_promise)
+    settle(SCENARIOS[bug](real_cores()), SETTLE_SECONDS)
+    with pytest.raises(Violation) as caught:
+        settle(SCENARIOS[bug](registered()[bug].cores()), SETTLE_SECONDS)
+    assert caught.value.oracle == promise
 
 
 def test_random_seeds_that_expose_deliberate_bugs_pass_on_the_correct_code() -> None:

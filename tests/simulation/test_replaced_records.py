@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
@@ -10,6 +9,7 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.corruption import a_value_is_corrupted
+from tests.simulation.scenarios.lost_records import allow_empty_start
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
     healthy_cluster,
@@ -17,11 +17,6 @@ from tests.simulation.scenarios.quorum_risks import (
     run_until,
     saved_record,
 )
-
-
-def allow_empty_start(world: World) -> None:
-    """Restart the schedulers with permission to abandon this framework's data."""
-    world.restart_schedulers(start_empty=(origin_of(saved_record(world).framework_id),))
 
 
 def test_a_new_framework_may_reuse_the_task_id_of_a_removed_member() -> None:

@@ -7,7 +7,7 @@ from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.faults.machines import VolumeDestroyed
-from etcdmesos.simulation.swarm import draw
+from etcdmesos.simulation.swarm import draw_world
 from tests.simulation.scenarios.applied_settings import running_cluster
 from tests.simulation.scenarios.quorum_risks import phase, run_until
 
@@ -44,4 +44,4 @@ def test_the_status_advises_a_release_and_does_not_say_that_the_data_is_back(aut
 def test_no_advice_loops_while_the_backup_cannot_be_verified():
     """With this seed's random faults, the advice to cancel a restore once led back to that
     restore."""
-    assert not schedule.run(evolve(draw(8764273), static_reservations=())).violation
+    assert not schedule.run(evolve(draw_world(8764273), static_reservations=())).violation

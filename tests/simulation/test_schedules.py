@@ -29,7 +29,7 @@ from etcdmesos.statemachine.step import Event, Step
 
 SEEDS = range(12)
 QUICK_SEEDS = SEEDS[:4]
-COVERING_SEEDS = (13, 25, 35, 52, 135)
+COVERING_SEEDS = (8430549, 8440962, 8441058, 8440890)
 """Seeds that run the oracles that SEEDS miss.  If they no longer do, more seeds are tried."""
 MAX_SEEDS = 300
 NEW_SEEDS = 50

@@ -64,6 +64,8 @@ class VirtualWorld:
         self.network = Network(self.clock, self.random)
         self.hosts = Hosts(self.clock, self.network, self.random)
         self.faults_injected: dict[str, int] = {}
+        self.fault_times: list[tuple[float, Fault]] = []
+        """Each injected fault, with the time of its injection."""
         self.faults_skipped: dict[str, int] = {}
         """How often `inject` skipped each fault because it was not available."""
         self.healed = False
@@ -108,6 +110,7 @@ class VirtualWorld:
             self._skip(fault)
             return False
         self.faults_injected[fault.name] = self.faults_injected.get(fault.name, 0) + 1
+        self.fault_times.append((self.clock.now, fault))
         self.say("fault", repr(fault))
         fault.inject(self)
         return True
@@ -212,7 +215,10 @@ def draw_fault_weights(random: Random, names: Sequence[str]) -> dict[str, float]
 
 
 def inject_random_faults(
-    world: VirtualWorld, plan: FaultPlan, fault_classes: Mapping[str, type[Fault]]
+    world: VirtualWorld,
+    plan: FaultPlan,
+    fault_classes: Mapping[str, type[Fault]],
+    is_allowed: Callable[[Fault], bool] = lambda _: True,
 ) -> None:
     """Inject the plan's number of random faults, with a random pause before and after each."""
     random = world.apart("faults")
@@ -227,7 +233,7 @@ def inject_random_faults(
             fault = fault_class(pick=random.randrange(PICK_RANGE), seconds=seconds)
             if not fault.available(world):
                 world._skip(fault)
-            else:
+            elif is_allowed(fault):
                 world.inject(fault)
                 world.check()
                 break

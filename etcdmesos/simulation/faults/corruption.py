@@ -55,8 +55,10 @@ def _move_damaged_leader_later(world: World) -> None:
     """
 
     def move() -> None:
-        leaders = (etcd for etcd in _etcds_with_keys(world) if etcd.raft.leadership is not None)
-        if any(leader.raft.state.corruptions_from(leader.cluster_id) for leader in leaders):
+        etcds = _etcds_with_keys(world)
+        damaged = [etcd for etcd in etcds if etcd.raft.state.corruptions_from(etcd.cluster_id)]
+        # If all members have inherited the damage, no comparison can find it.
+        if len(damaged) < len(etcds) and any(etcd.raft.leadership for etcd in damaged):
             world.operator.move_leader()
         _move_damaged_leader_later(world)
 

@@ -55,8 +55,10 @@ class ClientWatch:
         quorums_if_writable = quorums if writable else None
         # Likewise, a new cluster ID reveals a recovery, even if that cluster has failed again.
         cluster_id = world.ledger.saved_record and world.ledger.saved_record.cluster_id
+        # And a scheduler may have lost its record between two polls, and could not probe then.
+        active_term = (scheduler.process, world.ledger.phases.get("recovering"))
         # A change in any of these restarts the measured time.
-        conditions = (scheduler.process, cluster_id, writable, can_probe, quorums_if_writable)
+        conditions = (active_term, cluster_id, writable, can_probe, quorums_if_writable)
         committed_since_last_poll = self._update_commit_indexes()
         quorum_came_and_went = committed_since_last_poll and not committing
         if conditions != self._conditions or quorum_came_and_went:
@@ -74,6 +76,10 @@ class ClientWatch:
                     record_outdated=bool(newer_than_record(model)),
                 )
             )
+
+    def on_alarm_raised(self) -> None:
+        """Restart the measured time, because the alarm may be disarmed before the next poll."""
+        self._conditions = None
 
     def _scheduler_can_probe(self, model: Model) -> bool:
         """Return whether the scheduler knows the members, and has a user if etcd requires one."""
@@ -100,13 +106,12 @@ class ClientWatch:
         Return None if that depends on the client's place in the network, its timeouts, or which of
         two clusters it uses.
         """
-        # This also covers having no leader.  An alarm blocks writes.
-        if all(leader.raft.state.alarms for leader in leaders):
+        if not leaders:
             return False
         leader, *others = leaders
         if others or self._is_in_replaced_cluster(leader) or not self.is_fault_free(leader):
             return None
-        return True
+        return not leader.raft.state.alarms
 
     def _is_in_replaced_cluster(self, leader: EtcdProcess) -> bool:
         """Return whether `leader` is in neither the current cluster nor its pending successor."""

@@ -16,6 +16,7 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.queries.quorum import quorum
+from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.settings import RunMode
@@ -122,7 +123,7 @@ class CopyWatch:
             command for command in fact.step.commands if isinstance(command, c.AnswerOperator)
         )
         if any(answer.accepted for answer in answers):
-            self._on_request_accepted(fact.event, serving=_may_roll_back(fact))
+            self._on_request_accepted(fact.event)
         if any(isinstance(command, c.SendMessage) for command in fact.step.commands):
             reseed = fact.step.model.record.reseed
             # A message may start a new cluster, and `on_command_sent` then needs the undo backup.
@@ -134,19 +135,17 @@ class CopyWatch:
             self._record_cutoff_time = math.inf  # the record knows of all current data again
             self.reachability.on_cluster_healthy()
 
-    def _on_request_accepted(self, request: Event, *, serving: bool) -> None:
-        """Note which data the operator agrees to lose with this accepted request.
-
-        `serving` says whether a cluster exists, which `restore -over-living` would roll back.
-        """
+    def _on_request_accepted(self, request: Event) -> None:
+        """Note which data the operator agrees to lose with this accepted request."""
         if isinstance(request, e.ReseedAsked):
             self._world.see(f.LossAccepted(request="reseed", member=request.member))
         elif isinstance(request, e.RestoreAsked):
-            rollback = request.over_living and serving
             self._uncopyable.clear()  # forget the keys that could not be copied before this request
-            if rollback:
+            if request.over_living:
                 self._world.see(f.LossAccepted(request="restore -over-living"))
-            elif request.source == LATEST and request.at is None:
+                if any(map(self._world.observer.clients.can_commit, self._world.etcd.processes)):
+                    return  # only without a quorum may it count as a plain restore
+            if request.source == LATEST and request.at is None:
                 self.on_latest_requested()
             else:
                 self._world.see(f.LossAccepted(request="restore"))
@@ -158,8 +157,11 @@ class CopyWatch:
             self._write_off_members(request)
 
     def on_latest_requested(self) -> None:
-        """Note a request to restore the latest backup, which gives up only unreachable data."""
-        reachable = (copy for copy in self.census().copies if not copy.unreachable_for)
+        """Note a request to restore the latest backup.  It gives up unreachable data, and data that
+        the record does not know if the status has warned that disks may have newer data."""
+        was_warned = Code.DISKS_MAY_BE_NEWER in self._world.operator.reason_codes()
+        census = self.census() if was_warned else self.full_census()
+        reachable = (copy for copy in census.copies if not copy.unreachable_for)
         keys = frozenset(key for copy in reachable for key in copy.keys)
         self._world.see(LatestRequested(request="restore", reachable_keys=keys))
 
@@ -188,6 +190,7 @@ class CopyWatch:
             if re.search(rf"(^|/)({name_pattern})(-[0-9]+|\.etcd)?$", item.path)
         )
         folders = set()
+        self._world.ledger.data.declared_dead |= isinstance(request, e.DeclareDeadAsked)
         for copy in named_copies:
             managed = copy.host.name in self._world.mesos.agents
             if managed and isinstance(request, e.DeclareDeadAsked):
@@ -236,11 +239,11 @@ class CopyWatch:
 
     def _census_for_new_cluster(self) -> f.Census:
         """Return what all disks and backups hold, so oracles can check that the newest is used."""
-        census = self.census()
+        census = self.full_census()
         if self._undo_backup:  # taken of a running cluster that a restore is replacing
             undo = self._world.observer.log.keys_saved_with(self._undo_backup)
             census = evolve(census, undo=undo, uncopyable=frozenset(self._uncopyable))
-        copies = (*census.copies, *self.usable_directories(), *self._copies_with_change_log())
+        copies = (*census.copies, *self._copies_with_change_log())
         return evolve(census, copies=tuple(dict.fromkeys(copies)))
 
     def _on_release_sent(self, task_id: str) -> None:
@@ -303,7 +306,9 @@ class CopyWatch:
             self._abandoned_tokens.update(set(earlier_tokens) - seed_tokens)
         # A census lists all copies of the data.  For a reseed or restore, use the one that was
         # taken when its first member (the seed) was told to start.
-        census = self._census_by_seed.get(token) or self.census()
+        census = self._census_by_seed.get(token) or self.full_census()
+        if self._world.settings.start_empty and token not in seed_tokens:
+            self._world.see(f.LossAccepted(request="-start-empty"))
         self._clusters.append(process.cluster_id)
         self._started_tokens.add(token)
         self._world.see(
@@ -371,7 +376,7 @@ class CopyWatch:
 
     def _report_destroyed(self, stored: _StoredData, *, volume: bool) -> None:
         """Report data that was deleted from a `volume` or a sandbox, and the copies that remain."""
-        in_use = self._is_in_use(stored.data)
+        in_use = self._is_in_use(stored.data) and not self._has_given_way(stored.data.cluster_id)
         needed = in_use and not self._others_are_a_quorum(stored.data)
         # Deleting a current member's sandbox is harmless while a quorum still has its data.
         if in_use and not needed and not volume:
@@ -389,6 +394,12 @@ class CopyWatch:
             # Remember it, so that a later loss of quorum or writes is blamed on etcd-mesos.
             self._destroyed.append(stored)
         self._world.see(f.CopyDestroyed(copy=copy, volume=volume, in_use=in_use, others=others))
+
+    def _has_given_way(self, cluster: int) -> bool:
+        """Return whether a rebuilt record has gone back from `cluster` to an earlier one."""
+        record = self._world.ledger.saved_record
+        earlier = map(hex_id, self._clusters[: self._clusters.index(cluster)])
+        return record is not None and record.cluster_id in earlier
 
     def _former_members_copies(self) -> Iterator[f.Copy]:
         """Yield the intact data directories that no current member uses."""
@@ -418,6 +429,28 @@ class CopyWatch:
             copies=tuple(self._copies()),
             majority=self._intact_majority(),
         )
+
+    def full_census(self) -> f.Census:
+        """Return the census with every other data directory, even if no record knows of it."""
+        census = self.census()
+        return evolve(census, copies=(*census.copies, *self._all_directories()))
+
+    def _all_directories(self) -> Iterator[f.Copy]:
+        """Yield every undamaged data directory of our clusters, whoever may know of it."""
+        for host in self._world.hosts.all():
+            for path, data in host.disk.all_contents().items():
+                if not isinstance(data, DataDirectory) or data.cluster_id not in self._clusters:
+                    continue
+                if data.damaged or _has_wrong_values(data):
+                    continue
+                copy = self._as_copy(_StoredData(host, path, data))
+                if path in host.disk.paths and self._is_intact(data):
+                    yield copy
+                elif data not in self._declared_gone:  # its disk is not mounted, or only just
+                    yield evolve(copy, reachable=False, unreachable_for=math.inf)
+        # What the operator has given up counts even after its deletion, as no fault destroyed it.
+        released = (data.logged_keys() for data in self._declared_gone if not data.damaged)
+        yield f.Copy(name="released data", keys=frozenset().union(*released), released=True)
 
     def serving_cluster(self) -> tuple[str, frozenset[str] | None]:
         """Return the ID and keys of the newest cluster that has a leader, or ("", None)."""
@@ -449,9 +482,10 @@ class CopyWatch:
 
     def usable_directories(self) -> Iterator[f.Copy]:
         """Yield the data of current and former members from which a cluster could be recovered."""
+        has_served = self._announced_index >= 0 or bool(self._world.ledger.acknowledged)
         for stored in self._intact_directories():
             data = stored.data
-            if self._announced_index < 0 or data.cluster_id not in self._clusters:
+            if not has_served or data.cluster_id not in self._clusters:
                 continue
             if _has_wrong_values(data) or not self._can_be_found(stored):
                 continue
@@ -662,13 +696,6 @@ class CopyWatch:
                 if agreed and self.reachability.can_work_together(hosts):
                     return hosts
         return ()
-
-
-def _may_roll_back(fact: f.Stepped) -> bool:
-    """Return whether a cluster runs, so that `restore -over-living` must take an undo backup."""
-    if fact.before.record.quorum_lost_at:
-        return fact.step.model.pending_rollback() is not None
-    return fact.before.phase not in ("bootstrapping", "lost")
 
 
 def _folder_name(volume: Resource) -> str:

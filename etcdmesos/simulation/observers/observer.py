@@ -123,6 +123,7 @@ class Observer:
     def on_record_replaced(self, data: bytes | None, saved_at: float) -> None:
         """Report that a fault has rolled the record back to `saved_at`, or deleted it."""
         self.copies.on_record_rolled_back(saved_at)
+        self._world.see(f.StatusRead(warns_of_loss=False, cleared=True))
         self._world.see(f.RecordReplaced(record=None if data is None else decode(data)))
 
     # The Mesos master
@@ -312,6 +313,8 @@ class Observer:
             # Prepare the fact that `on_write_acknowledged` reports if the client gets its response.
             write = f.WriteAcknowledged(key=key, token=token, index=index, cluster=cluster)
             self._committed_writes[key] = write
+        elif entry.kind is Kind.ALARM and entry.data[0] == "activate":
+            self.clients.on_alarm_raised()
         self._members.on_entry_applied(process, index, entry)
         self.damage.update(process)
         is_leader = process.raft.leadership is not None
@@ -321,9 +324,7 @@ class Observer:
             and generation < self._newest_generation
             and not self._is_last_cluster(process)
         ):
-            # Any manual change to a member list voids a reseed's proof that the old quorum is gone.
-            by_hand = bool(self._world.operator.manual_changes)
-            self._world.see(f.Committed(token=token, by_hand=by_hand))
+            self._world.see(f.Committed(token=token))
 
     def _is_last_cluster(self, process: EtcdProcess) -> bool:
         """Return whether faults have destroyed the record, and the data of every other cluster.
@@ -478,7 +479,7 @@ class Observer:
     def final_data(self) -> f.DataAtRest:
         """Return the keys that clients can read now, and what all disks and backups hold."""
         cluster, keys = self.copies.serving_cluster()
-        return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.census())
+        return f.DataAtRest(cluster=cluster, keys=keys, census=self.copies.full_census())
 
     def final_state(self) -> f.Settled:
         """Return the world's current state, for the oracles that check the end of a run."""

@@ -14,6 +14,7 @@ from etcdmesos.simulation.oracles import (  # noqa: F401 - their oracles registe
     headline,
     links,
     members,
+    promises,
     proxy,
     reconfiguration,
     reseeding,

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 from attrs import define, field, frozen
 
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ReadCatalogue
@@ -19,7 +20,6 @@ from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.advice_facts import AdviceFollowed, LatestRequested
 from etcdmesos.simulation.invariants import Invariant
@@ -144,7 +144,7 @@ class Ledger:
     failing: set[str] = field(factory=set)
     """Executors that have said that their etcd keeps failing: a new task may cure that."""
     readers: set[str] = field(factory=set)
-    """Tasks that were launched to keep or read a copy, and that never start etcd on it."""
+    """Members' tasks that, by the record, only read a copy and never start etcd on it."""
     given_up: set[str] = field(factory=set)
     """Tasks of learners and corrupt members, to whose data the operator has preferred a backup."""
     set_aside_data: dict[str, object] = field(factory=dict)
@@ -302,9 +302,6 @@ def _note_command(ledger: Ledger, fact: f.CommandSent) -> None:
             knowledge.launched_tasks.add(task.id)
             ledger.launched[task.id] = generation
             ledger.agent_of_task[task.id] = task.agent_id
-            spec = MemberSpec.from_json(task.data)
-            if spec.restores and spec.data_from:  # it only keeps or reads data, and runs no etcd
-                ledger.readers.add(task.id)
 
 
 def _note_save(ledger: Ledger, fact: f.Stored) -> None:
@@ -320,6 +317,8 @@ def _note_save(ledger: Ledger, fact: f.Stored) -> None:
     ledger.last_record_by_process[fact.process] = fact.record
     ledger.knowledge_of(fact.process).change_sent_since_save = False
     ledger.writer_of_epoch.setdefault(fact.record.epoch, fact.process)
+    readers = (m for m in fact.record.members if READS_ONLY_KEY in m.launch_config)
+    ledger.readers.update(task.id for member in readers for task in member.tasks)
     _note_generations(ledger, fact.record)
     ledger.damage.note_save(fact.record)
     _note_reseed(ledger, before, fact.record)
@@ -520,6 +519,7 @@ _FACT_HANDLERS: dict[type[f.Fact], Callable[[Ledger, Any], None]] = {
     f.ClusterAnnounced: lambda ledger, fact: ledger.data.note_announcement(fact),
     f.DamageChanged: lambda ledger, fact: ledger.damage.note_damage(fact),
     f.ProxyServed: lambda ledger, fact: ledger.proxy.note_write(fact),
+    f.StatusRead: lambda ledger, fact: ledger.data.note_status(fact, ledger.acknowledged.values()),
     f.LossAccepted: _note_accepted_loss,
     LatestRequested: _note_accepted_loss,
     AdviceFollowed: lambda ledger, fact: ledger.data.note_advice(fact, ledger.acknowledged),

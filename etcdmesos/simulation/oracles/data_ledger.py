@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from attrs import define, evolve, field, frozen
 
@@ -37,10 +37,20 @@ class DataLedger:
     """The succession of clusters in one world, and the losses that the operator has accepted."""
 
     clusters: dict[str, ClusterStart] = field(factory=dict)
+    several_disasters: bool = False
+    """Whether the run is judged by the weaker rules that hold after more than one disaster."""
+    announced: list[ClusterStart] = field(factory=list)
+    """The clusters that clients were directed to, oldest first."""
     last_announcement: f.ClusterAnnounced | None = None
     """The newest cluster that clients were directed to."""
     consents: tuple[Consent, ...] = ()
     """The requests that apply now.  Each expires when a later cluster is announced."""
+    declared_dead: bool = False
+    """Whether the operator has ever assured the scheduler that a member does not run."""
+    status_warns: bool = False
+    """Whether the status warns of lost writes.  It must until the warning is cleared."""
+    shown_keys: set[str] = field(factory=set)
+    """Lost writes of which the status warned until the operator or a fault removed the warning."""
     rolled_back_keys: set[str] = field(factory=set)
     """Keys that the operator has rolled back, if the undo had them or a fault prevented that."""
     clusters_with_writes: set[str] = field(factory=set)
@@ -78,6 +88,7 @@ class DataLedger:
             # (`undo`), and those that a fault kept out of it (`uncopyable`).
             self.rolled_back_keys |= start.census.undo | start.census.uncopyable
         self.last_announcement = fact
+        self.announced.append(self.clusters[fact.cluster])
         self.consents = tuple(
             consent for consent in self.consents if self.started_before(fact.cluster, consent)
         )
@@ -101,6 +112,37 @@ class DataLedger:
         if copies := [evolve(copy, keys=copy.keys & wanted) for copy in fact.usable]:
             newest = max(copies, key=lambda copy: len(copy.keys))
             self.newest_copy_by_step.setdefault(fact.step, newest)
+
+    def note_status(self, fact: f.StatusRead, writes: Iterable[f.WriteAcknowledged]) -> None:
+        """Note the status's warnings.  Those that were `cleared` have been shown for good."""
+        if fact.cleared and self.status_warns:
+            self.shown_keys.update(w.key for w in writes if self.was_lost_in_recovery(w))
+        self.status_warns = fact.warns_of_loss
+
+    def successor_of(self, cluster: str) -> ClusterStart | None:
+        """Return the first cluster that clients were directed to after `cluster`, if any."""
+        return next((s for s in self.announced if s.position > self.position(cluster)), None)
+
+    def first_without(self, write: f.WriteAcknowledged, latest: ClusterStart) -> ClusterStart:
+        """Return the cluster since whose start clients have lacked `write`, as `latest` does."""
+        for start in reversed([s for s in self.announced if s.position < latest.position]):
+            if write.key in start.fact.keys or start.position <= self.position(write.cluster):
+                break
+            latest = start
+        return latest
+
+    def was_lost_on_request(self, write: f.WriteAcknowledged, cluster: str) -> bool:
+        """Return whether `cluster` lacks `write` since a requested restore or empty start."""
+        start = self.first_without(write, self.clusters[cluster])
+        request = "restore" if start.fact.from_backup else "-start-empty"
+        return any(consent.fact.request.startswith(request) for consent in start.consents)
+
+    def went_to_abandoned_reseed(self, consent: Consent, write: f.WriteAcknowledged) -> bool:
+        """Return whether `write` went to a cluster that was never announced to clients, and that
+        the operator gave up with `consent`, a request for another reseed."""
+        never_announced = self.position(write.cluster) > consent.announced_position
+        existed = self.started_before(write.cluster, consent)
+        return consent.fact.request == "reseed" and never_announced and existed
 
     def has_consent(self, request: str) -> bool:
         """Return whether the operator's consent to data loss by `request` still applies."""

@@ -176,8 +176,6 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
     event = fact.event
     before = fact.before
     knowledge.now = fact.now
-    if before.store.rebuilding and not isinstance(event, RecordLoaded):
-        _learn_from_rebuild(knowledge, fact)
     _track_hashing(knowledge, fact)
     handler = _EVENT_HANDLERS.get(type(event))
     if handler is not None:
@@ -189,6 +187,8 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
         ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
         knowledge.reported_dead |= ended
         knowledge.proven_dead |= ended
+    if before.store.rebuilding or isinstance(event, RecordLoaded):
+        _learn_from_rebuild(knowledge, fact)
     if isinstance(event, e.TaskUpdated) and event.status.dead:
         _on_task_dead(knowledge, before.record, event.status.task_id)
     elif isinstance(event, e.ExecutorSaid):
@@ -208,7 +208,10 @@ def _track_hashing(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
 def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
     """Learn from a rebuilt record as from a loaded one, if this step saves it."""
     saved = fact.step.save
-    if saved is not None and saved.epoch > fact.before.record.epoch:
+    epoch = fact.before.record.epoch
+    if isinstance(fact.event, RecordLoaded):  # a takeover raises the loaded record's epoch by one
+        epoch = 1 + (fact.event.record.epoch if fact.event.record else 0)
+    if saved is not None and saved.epoch > epoch:
         knowledge.rebuilt_epoch = saved.epoch
         _learn_from_record(knowledge, saved)
 

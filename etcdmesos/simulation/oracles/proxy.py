@@ -14,17 +14,15 @@ SERVES_WITHIN_SECONDS = 90.0
 
 @oracle(Invariant.PROXY, ProxyServed, Stored)
 def a_proxy_serves_only_its_cluster(ledger: Ledger, fact: ProxyServed | Stored) -> Iterator[str]:
-    """Check that no write through the proxy reaches the wrong cluster: another framework's, that of
-    a reseed or restore that is later abandoned, or one whose successor it has already served."""
+    """Check that no write through the proxy reaches the wrong cluster: that of a reseed or restore
+    that is later abandoned, or one whose successor it has already served."""
     if isinstance(fact, Stored):
         yield from _check_abandoned_clusters(ledger, fact.record.cluster_id)
         return
     # The cluster IDs that the scheduler has saved, oldest first.
     history = ledger.proxy.saved_clusters
     previous = ledger.proxy.last_served.get(fact.process, "")
-    if fact.cluster not in ledger.data.clusters:
-        yield f"the proxy serves cluster {fact.cluster}, which belongs to another framework"
-    elif previous in history and fact.cluster in history[: history.index(previous)]:
+    if previous in history and fact.cluster in history[: history.index(previous)]:
         yield f"the proxy has gone back from cluster {previous} to the replaced {fact.cluster}"
 
 

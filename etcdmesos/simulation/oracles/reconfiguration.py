@@ -100,20 +100,13 @@ def members_join_as_learners(_ledger: Ledger, fact: MembersChanged) -> Iterator[
         yield f"{fact.member} was added as a voter"
 
 
-@oracle(Invariant.LEARNERS, CommandSent, MembersChanged)
-def learners_have_caught_up(ledger: Ledger, fact: CommandSent | MembersChanged) -> Iterator[str]:
-    """Check that a promotion is requested and applied only for a learner that has caught up.
+@oracle(Invariant.LEARNERS, CommandSent)
+def learners_have_caught_up(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
+    """Check that a promotion is requested only for a learner that has caught up.
 
     The scheduler cannot know what was committed after the voters' last responses.
     """
-    if isinstance(fact, MembersChanged):
-        if (
-            fact.kind == "promote"
-            and not fact.by_hand
-            and fact.member not in ledger.caught_up_learners
-        ):
-            yield f"{fact.member} is a voter, but has not caught up"
-    elif isinstance(fact.command, PromoteLearner):
+    if isinstance(fact.command, PromoteLearner):
         learner = fact.command.id
         knowledge = ledger.knowledge_of(fact.process)
         if learner not in ledger.caught_up_learners and not knowledge.saw_catch_up(learner):

@@ -15,7 +15,6 @@ from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import (
     ClusterForced,
-    Committed,
     DataMoved,
     DataRemoved,
     EtcdStarted,
@@ -218,25 +217,6 @@ def _voters_in_contact(knowledge: SchedulerKnowledge, record: Record) -> Iterato
         unreachable = task_ids & knowledge.unreachable_since.keys()
         if member.role is Role.VOTER and alive and not unreachable:
             yield member.name
-
-
-@oracle(Invariant.RESEED, Committed)
-def the_proven_serve_alone(ledger: Ledger, fact: Committed) -> Iterator[str]:
-    """Check that a cluster commits nothing after a proven safe reseed has replaced it.
-
-    A cluster that an earlier, unproven reseed replaced may still serve.  So may any cluster once an
-    operator has changed a member list directly in etcd (`by_hand`).
-    """
-    # Proven safe means that too many old voters were dead or stopped to form a quorum.
-    generation = ledger.generation_of_token.get(fact.token, 0)
-    for old_generation, reseed in ledger.committed_reseeds.items():
-        replaced = old_generation <= generation < reseed.generation
-        if replaced and reseed.attempt.proven_stopped and not fact.by_hand:
-            yield (
-                f"{fact.token} still commits, "
-                f"although generation {reseed.generation} was marked as proven safe"
-            )
-            return
 
 
 @oracle(Invariant.RESEED, Stored)

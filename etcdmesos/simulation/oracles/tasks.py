@@ -273,9 +273,7 @@ def one_task_per_volume(ledger: Ledger, fact: EtcdStarted) -> Iterator[str]:
 
 @oracle(Invariant.VOLUMES, MountDiskUsed)
 def neighbours_keep_their_disks(_ledger: Ledger, fact: MountDiskUsed) -> Iterator[str]:
-    """Check that another framework's disk is never emptied, or taken for a member's by a guess."""
-    if fact.has_neighbours_data and fact.emptied:
-        yield f"the neighbour's data on {fact.disk} is destroyed"
+    """Check that another framework's disk is never taken for a member's by a guess."""
     if fact.has_neighbours_data and fact.guessed:
         yield f"a member's data is sought on {fact.disk}, which is the neighbour's"
 

@@ -182,3 +182,17 @@ def forgets_what_it_waited_for() -> Cores:
         return evolve(step, save=evolve(step.save, starts_from=Origin.EMPTY))
 
     return with_step_filter(forget)
+
+
+@planted("losses_are_shown")
+def hides_its_losses() -> Cores:
+    """Plant a bug: a reseed counts as acknowledged at once, so the status shows no data loss."""
+
+    def acknowledge(step: Step[Model, Record]) -> Step[Model, Record]:
+        if step.save is None or not any(reseed.unacknowledged for reseed in step.save.reseeds):
+            return step
+        reseeds = tuple(evolve(reseed, unacknowledged=False) for reseed in step.save.reseeds)
+        record = evolve(step.save, reseeds=reseeds)
+        return evolve(step, model=evolve(step.model, record=record), save=record)
+
+    return with_step_filter(acknowledge)

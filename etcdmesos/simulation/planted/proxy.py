@@ -11,7 +11,7 @@ from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.simulation.planted.registry import planted
 
 
-@planted("a_proxy_serves_only_its_cluster")
+@planted("others_are_unharmed")
 def checks_only_the_cluster_name() -> Cores:
     """Plant a bug: the proxy skips the framework check, so it trusts another framework's scheduler
     that has taken its own scheduler's address."""

@@ -217,7 +217,7 @@ def holds_though_a_survivor_knows_a_leader() -> Cores:
 # Which voters count
 
 
-@planted("others_are_dead_or_held", "the_proven_serve_alone", "reseeds_only_when_quorum_is_gone")
+@planted("others_are_dead_or_held", "reseeds_only_when_quorum_is_gone")
 def counts_the_unreachable_as_dead() -> Cores:
     """Plant a bug: a reseed counts an unreachable member as dead, although it may still be
     serving."""

@@ -237,18 +237,6 @@ def does_not_tell_what_is_missing() -> Cores:
     return with_unchanged_history("plan_restore", "restores")
 
 
-@planted("failed_restores_change_nothing")
-def forgets_who_was_lost() -> Cores:
-    """Plant a bug: a restore that fails on a damaged backup drops the lost members from the record,
-    instead of remembering where their data is."""
-
-    def change(_: Context, result: Context) -> Context:
-        failed = _has_failed(result.model.record.restore)
-        return result.update_record(members=()) if failed else result
-
-    return _with_changed_record("handle_backup_damaged", change)
-
-
 @planted("restores_are_wanted", "it_ends_well")
 def restores_again_and_again() -> Cores:
     """Plant a bug: a failed restore is retried forever, instead of waiting for the operator."""
@@ -350,7 +338,7 @@ def an_hour_is_a_second() -> Cores:
     return scheduler_with(actions={"plan_backup_retention": plan})
 
 
-@planted("old_ones_go_after_newer_ones_count")
+@planted("others_are_unharmed", "old_ones_go_after_newer_ones_count")
 def everything_there_is_ours() -> Cores:
     """Plant a bug: retention deletes the oldest backup even if it belongs to another framework."""
 

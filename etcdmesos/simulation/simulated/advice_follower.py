@@ -1,7 +1,8 @@
 """The part of the simulated operator that polls the status, and does what it advises.
 
 Apart from the scheduler's texts, it knows only what a person could look up: which backups pass
-`backup verify`, whether an agent is deactivated or gone, and whether a member's etcd runs.
+`backup verify`, whether an agent is deactivated or gone, whether a member's etcd runs, and whether
+a disk has data.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from attrs import evolve
 from etcdmesos.backups.moment import END, Moment
 from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.cluster.state.commands import AnswerOperator
@@ -25,6 +27,7 @@ from etcdmesos.simulation.advice_facts import AdviceFollowed
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.facts import Fact, Stepped
 from etcdmesos.simulation.simulated.advised_steps import AdvisedStep, advised_steps, steps_in
+from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
@@ -33,6 +36,8 @@ STATUS_POLL_SECONDS = 20.0
 """The interval at which the operator reads the scheduler's status."""
 LAST_RESORT_SECONDS = 120.0
 """How long the status must keep advising a last resort before the operator takes it."""
+MAX_RESTARTS = 4
+"""How often the operator restarts the schedulers with the same flag once faults have stopped."""
 _LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources", "stop the old executors")
 """The operator prefers these steps, and never waits before taking them."""
 _ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
@@ -51,6 +56,7 @@ class AdviceFollower:
         self._expected: set[str] = set()
         self._advised_since: dict[AdvisedStep, float] = {}
         self._attempts: Counter[AdvisedStep] = Counter()
+        self._attempts_since_healing: Counter[AdvisedStep] = Counter()
         self._step_by_request: dict[int, AdvisedStep] = {}
         self._from_refusal: list[AdvisedStep] = []
         self._has_set_restore_from = False
@@ -91,10 +97,21 @@ class AdviceFollower:
                 return
 
     def _is_due(self, step: AdvisedStep) -> bool:
-        if step.name in self._expected and (step.name in _LOSSLESS or not step.last_resort):
+        if step.name.startswith("-") and self._attempts_since_healing[step] >= MAX_RESTARTS:
+            return False
+        if step.name in _ONLY_WHEN_DOWN and self._world.clock.now == self._world.healed_at:
+            return False  # the status cannot show the repairs yet
+        must_wait = step.last_resort or (step.name == "restore" and self._has_found_data())
+        if step.name in self._expected and (step.name in _LOSSLESS or not must_wait):
             return True
         waited = self._world.clock.now - self._advised_since[step]
         return self._takes_last_resorts and waited >= LAST_RESORT_SECONDS
+
+    def _has_found_data(self) -> bool:
+        """Return whether the status says to look at the disks first, and one of them has data."""
+        world = self._world
+        is_advised = world.healed and Code.DISKS_MAY_BE_NEWER in world.operator.reason_codes()
+        return is_advised and any(world.observer.copies.usable_directories())
 
     def _take(self, step: AdvisedStep, action: Callable[[], object]) -> None:
         """Take a step, and give it time to work before any last resort."""
@@ -103,6 +120,7 @@ class AdviceFollower:
         if step.last_resort or not self._attempts[step]:
             self._advised_since.clear()
         self._attempts[step] += 1
+        self._attempts_since_healing[step] += self._world.healed
         self._report(step)
         number = operator.request_number + 1
         self._step_by_request[number] = step
@@ -172,6 +190,7 @@ class AdviceFollower:
             "free resources": self._free_ports,
             "stop the old executors": self._stop_old_executors,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
+            "etcdctl alarm disarm": lambda _: partial(operator.disarm, CORRUPT),
         }
         model = self._world.scheduler.model
         if step.name[1:] in CLUSTER_FLAGS and model is not None and model.record.config:

@@ -24,7 +24,8 @@ _FLAGS = (
 _STEP = re.compile(
     rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
     rf"|(?:with|and|or|set) ({_FLAGS})(?:=([\w-]+))?"
-    r"|(REACTIVATE_AGENT|etcdctl member remove|free resources|stop the old executors)"
+    r"|(REACTIVATE_AGENT|etcdctl member remove|free resources|stop the old executors"
+    r"|(?<=so run )etcdctl alarm disarm)"
 )
 _CONDITION = re.compile(
     r"\b(if (they|no)|(?<!name it, )or (accept|run|replace|continue|stop|name|etcd))\b"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
@@ -101,6 +102,10 @@ class Workload:
                 world.observer.on_write_acknowledged(key, answer)
 
         self._client.put(url, key, answered)
+
+    def put(self, url: str, done: Callable[[object], None]) -> None:
+        """Write a key that the oracles do not track, and pass its revision or error to `done`."""
+        self._client.put(url, self.next_key(), done)
 
     def next_key(self) -> str:
         """Return a unique key for a write that is sent now."""
@@ -400,7 +405,7 @@ class Operator:
     def intervene_when_asked(self) -> None:
         """From now on, take every step that the status advises, including last resorts."""
         commands = ("reseed", "restore", "release", "etcdctl member remove", "REACTIVATE_AGENT")
-        self._follower.expect(commands)
+        self._follower.expect((*commands, "etcdctl alarm disarm"))
         self._follower.allow_last_resorts()
 
     def remove_unwanted_member(self) -> None:

@@ -178,7 +178,7 @@ REFUSED = (
         "another backup starts while",
     ),
     (
-        "old_ones_go_after_newer_ones_count",
+        "others_are_unharmed",
         (RECORD_SAVED, removed(origin=OTHER_ORIGIN)),
         "another framework's",
     ),

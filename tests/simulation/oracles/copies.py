@@ -46,6 +46,8 @@ BESIDE_A_MAJORITY = began("c2", "k", majority=("agent-1", "agent-2"))
 VOLUME = evolve(DESTROYED, volume=True)
 FORMER = evolve(DESTROYED, in_use=False)
 ADVISED = AdviceFollowed(step="restore", usable=(evolve(COPY, keys=frozenset()), COPY))
+WRITTEN = f.WriteTried(accepted_by=frozenset({"c1"}), succeeded=True, reported_writable=True)
+NOT_WRITTEN = f.WriteTried(accepted_by=frozenset(), succeeded=False, reported_writable=False)
 
 CASES = {
     "following_the_advice_works": (
@@ -61,7 +63,22 @@ CASES = {
     KEPT: (
         (*SERVES, at_rest("c1", "k")),
         (*SERVES, *replaced(COPY)),
-        "cluster c2 started without 1 of 1 acknowledged writes (k)",
+        "clients lack 1 of 1 acknowledged writes (k): data/etcd-1 on agent-1 had it",
+    ),
+    "losses_are_shown": (
+        (*SERVES, *replaced(), f.StatusRead(warns_of_loss=True), at_rest("c2")),
+        (*SERVES, *replaced(), f.StatusRead(warns_of_loss=False), at_rest("c2")),
+        "(k), and the status does not say so",
+    ),
+    "one_cluster_serves": (
+        (*SERVES, *replaced(), wrote("late", "c1", 3, at=30.0), WRITTEN),
+        (*SERVES, evolve(WRITTEN, accepted_by=frozenset({"c1", "c2"}))),
+        "clusters c1 and c2 accept writes at the end",
+    ),
+    "a_write_succeeds": (
+        (WRITTEN, evolve(NOT_WRITTEN, copy_is_usable=False)),
+        (NOT_WRITTEN,),
+        "no write succeeds, although a usable copy of the data is left",
     ),
     "intact_majorities_are_kept": (
         (*SERVES, began("c3", "k"), ACCEPTED, BESIDE_A_MAJORITY),

@@ -43,6 +43,11 @@ CASES = {
         "etcd-1-1 is launched on the volume etcd-4.fw",
     ),
     "neighbours_keep_their_disks": (
+        (f.MountDiskUsed(disk="/d1", has_neighbours_data=False, guessed=True),),
+        (f.MountDiskUsed(disk="/d1", has_neighbours_data=True, guessed=True),),
+        "sought on /d1, which is the neighbour's",
+    ),
+    "others_are_unharmed": (
         (f.MountDiskUsed(disk="/d1", has_neighbours_data=False, emptied=True),),
         (f.MountDiskUsed(disk="/d1", has_neighbours_data=True, emptied=True),),
         "the neighbour's data on /d1 is destroyed",

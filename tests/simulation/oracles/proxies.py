@@ -23,8 +23,8 @@ SEEDED = (began("c1"), saved("c1"), served("c1"), began("c2"))
 CASES = {
     OWN_CLUSTER: (
         (*SEEDED, served("c2"), saved("c2"), began("c3"), saved("c3"), served("c3")),
-        (*SEEDED, served("staging")),
-        "belongs to another framework",
+        (*SEEDED, saved("c2"), served("c2"), served("c1")),
+        "gone back from cluster c2 to the replaced c1",
     ),
     "a_proxy_serves_when_its_cluster_does": (
         (f.ProxyAwaited(cluster="c1", seconds=90.0),),

@@ -139,11 +139,6 @@ CASES = {
         (stored_reseed(HOLDING), reported(3), stored_reseed(SEEDING)),
         "the reseed from etcd-3 is marked as proven, but the old quorum may still serve",
     ),
-    "the_proven_serve_alone": (
-        (*RESEEDED, f.Committed(token="t2", by_hand=False)),
-        (*RESEEDED, f.Committed(token="t1", by_hand=False)),
-        "t1 still commits, although generation 2 was marked as proven safe",
-    ),
     "reseeds_are_told": (
         (stored_reseed(SEEDING), make.stored(NEW)),
         (stored_reseed(SEEDING), make.stored(evolve(NEW, reseeds=()))),

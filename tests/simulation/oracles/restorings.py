@@ -223,19 +223,14 @@ CASES = {
         "on data of cluster c1",
     ),
     "the_restored_serve_alone": (
-        (make.etcd_started(1), *RESTORED, f.Committed(token="t2", by_hand=False)),
-        (make.etcd_started(1), *RESTORED, f.Committed(token="t1", by_hand=False)),
+        (make.etcd_started(1), *RESTORED, f.Committed(token="t2")),
+        (make.etcd_started(1), *RESTORED, f.Committed(token="t1")),
         "t1 still commits after generation 2 was restored from a backup",
     ),
     "restores_are_told": (
         RESTORED,
         (*RESTORED[:-1], make.stored(evolve(NEW, restores=()))),
         "generation 2 is current, but the restore is not reported",
-    ),
-    "failed_restores_change_nothing": (
-        (*BEGUN, abandoned()),
-        (*BEGUN, abandoned(members=SERVED.members[1:])),
-        "a restore was abandoned, but etcd-1 has changed in the record",
     ),
     "the_restored_have_it_all": (
         (*RESTORED, make.settled(NEW, keys=frozenset({"k", "l"}))),
@@ -368,11 +363,6 @@ REFUSED = (
             make.stored(evolve(NEW, restores=(evolve(COMPLETED, former_data_locations=()),))),
         ),
         "the location of the data of etcd-1 is not reported",
-    ),
-    (
-        "failed_restores_change_nothing",
-        (*BEGUN, abandoned(evolve(FAILED, failure=""))),
-        "a restore was abandoned without a reason",
     ),
     ("orders_are_on_record", (stored(SEEDING, SEED), sent_to_executor(FETCH)), "is seeding"),
     (

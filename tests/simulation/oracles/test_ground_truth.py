@@ -14,6 +14,7 @@ from tests.simulation.oracles.copies import (
     DESTROYED,
     FORMER,
     KEPT,
+    NOT_WRITTEN,
     SERVES,
     announced,
     at_rest,
@@ -59,22 +60,26 @@ EXCUSED = {
     "faults destroyed the seed that had it": (*SEED_WRITTEN_TO, at_rest("c1", "k")),
 }
 REFUSED = {
-    "they were in data/etcd-1 on agent-1, which was reachable": replaced(LONG_AWAY, COPY),
-    "they were in data with a later log": replaced(LOG_AFTER_GAP),
-    "unreachable for only 30 s": replaced(BRIEFLY_AWAY),
-    "which the product destroyed": replaced(evolve(LONG_AWAY, destroyed=True)),
-    "cluster c2 started without 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
-    "cluster c3 started without": (
+    "data/etcd-1 on agent-1 had it, and was reachable": replaced(LONG_AWAY, COPY),
+    "data with a later log had it": replaced(LOG_AFTER_GAP),
+    "was away for 30 s": replaced(BRIEFLY_AWAY),
+    "had it, and was deleted": replaced(evolve(LONG_AWAY, destroyed=True)),
+    "clients lack 1 of 1": (began("c2", copies=(COPY,)), wrote("l", "c2", 1002)),
+    "clients lack 1": (
         ANOTHER_NAMED,
         began("c2", "k"),
         announced("c2"),
         began("c3", copies=(COPY,)),
         announced("c3"),
     ),
-    "cluster c2 started without 1": (evolve(LATEST, reachable_keys=COPY.keys), *RESTORED),
-    "no copy is left of": (at_rest("", copies=(GONE,)),),
-    "cluster c1 has lost": (at_rest("c1"),),
-    "a seed was discarded": (ACCEPTED, *SEED_WRITTEN_TO, at_rest("c1", "k", copies=(SEED_COPY,))),
+    "and was reachable": (evolve(LATEST, reachable_keys=COPY.keys), *RESTORED),
+    "was deleted": (at_rest("", copies=(GONE,)),),
+    "cluster c1 had it, and has lost it": (at_rest("c1"),),
+    "aside/failed-2 on agent-1 had it": (
+        ACCEPTED,
+        *SEED_WRITTEN_TO,
+        at_rest("c1", "k", copies=(SEED_COPY,)),
+    ),
 }
 
 
@@ -179,3 +184,41 @@ def test_starting_etcd_with_a_former_schedulers_certificate_is_a_violation(
     settings = evolve(make.OPTIONS, tls=True).settings()
     message = make.violation_of("executors_obey_the_highest_epoch", *trace, settings=settings)
     assert bool(message) is refused
+
+
+@pytest.mark.parametrize("oracle", [KEPT, "one_cluster_serves"])
+@pytest.mark.parametrize(
+    ("policy", "commands", "refused"),
+    [("timeout", (), False), ("proven", (ACCEPTED,), False), ("proven", (), True)],
+)
+def test_a_replaced_cluster_may_take_writes_only_if_the_operator_took_that_risk(
+    oracle, policy, commands, refused
+):
+    settings = evolve(make.OPTIONS, reseed_policy=policy).settings()
+    late = (began("c2", "k"), announced("c2"), wrote("late", "c1", 3, at=30.0), at_rest("c2", "k"))
+    assert bool(make.violation_of(oracle, *SERVES, *commands, *late, settings=settings)) is refused
+
+
+WARNED = f.StatusRead(warns_of_loss=True)
+SILENT = f.StatusRead(warns_of_loss=False)
+CLEARED = evolve(SILENT, cleared=True)
+
+
+@pytest.mark.parametrize(
+    ("trace", "refused"),
+    [
+        pytest.param((*replaced(), WARNED, SILENT), True, id="the warning vanishes"),
+        pytest.param((*replaced(), WARNED, CLEARED), False, id="it is acknowledged"),
+        pytest.param((WARNED, CLEARED, *replaced()), True, id="an earlier one was acknowledged"),
+        pytest.param(RESTORED, True, id="an automatic restore"),
+        pytest.param((RESTORES, *RESTORED), False, id="the operator's restore"),
+        pytest.param((ACCEPTED, *replaced()), True, id="the operator's reseed"),
+    ],
+)
+def test_a_loss_stays_in_the_status_until_the_operator_knows_of_it(trace, refused):
+    assert bool(make.violation_of("losses_are_shown", *SERVES, *trace, at_rest("c2"))) is refused
+
+
+def test_nothing_excuses_a_status_that_calls_a_dead_cluster_writable():
+    lie = evolve(NOT_WRITTEN, reported_writable=True, copy_is_usable=False, has_operator=False)
+    assert "the status says" in make.violation_of("a_write_succeeds", lie)

@@ -1,4 +1,4 @@
-"""Tests of when the oracles on reseeds excuse a commit by the old cluster."""
+"""Tests of when the oracles on recoveries excuse a commit by the old cluster."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from tests.simulation.oracles.reseedings import (
     CONNECTED,
     DEAD,
     MEASURING,
-    RESEEDED,
     SERVED,
 )
+from tests.simulation.oracles.restorings import RESTORED
 from tests.simulation.scenarios.quorum_risks import healthy_cluster
 
 
@@ -60,7 +60,7 @@ def test_a_reseed_may_follow_a_commit_at_once_if_dead_and_readdressed_members_le
 def test_a_replaced_cluster_may_commit_again_only_if_the_record_and_all_other_data_are_lost(
     record_lost: bool, other_data: DataDirectory | None, accepted: bool
 ) -> None:
-    """The observer makes this exception, so the commits of a world complete the trace of a reseed.
+    """The observer makes this exception, so the commits of a world complete the trace of a restore.
 
     The product would not let a replaced cluster serve in the rejected cases.  So a healthy cluster
     stands in for it, and the observer is told that a newer one has started.
@@ -78,7 +78,9 @@ def test_a_replaced_cluster_may_commit_again_only_if_the_record_and_all_other_da
     world.run(1.0)
     # In the trace, the replaced cluster has the token t1.
     commits = [evolve(fact, token="t1") for fact in facts if isinstance(fact, f.Committed)]
-    violation = make.violation_of("the_proven_serve_alone", *RESEEDED, *commits)
+    violation = make.violation_of(
+        "the_restored_serve_alone", make.etcd_started(1), *RESTORED, *commits
+    )
     if accepted:
         assert violation == ""
     else:

@@ -87,7 +87,8 @@ def the_power_fails_after_a_rebuild(cores: Cores | None = None) -> World:
 
 def the_site_is_lost(cores: Cores | None = None, **options: Any) -> World:
     """Only the backups are left, and the scheduler starts with its usual flags."""
-    world = _cluster_with_writes(cores, agents=3, backup_interval=1800.0, **options)
+    options = {"backup_interval": 1800.0, "served_note": False, **options}
+    world = _cluster_with_writes(cores, agents=3, **options)
     lose_data(world, 3)
     run_until(world, lambda: phase(world) == "lost")
     world.run(20.0)
@@ -301,3 +302,16 @@ ALL = (
     the_survivor_is_older_than_the_backup,
     empty_volumes_fill_the_agents,
 )
+
+
+def the_survivor_lacks_writes(cores: Cores | None = None) -> World:
+    """One member is cut off while clients write, and then the others are destroyed."""
+    world = healthy_cluster(cores, 5, cluster_size=3)
+    survivor = next(p.host.name for p in world.etcd.processes if p.raft.leadership is None)
+    others = tuple(p.host.name for p in world.etcd.processes if p.host.name != survivor)
+    world.network.partition((survivor,), others)
+    world.run(15.0)
+    for executor in tuple(world.executors.running):
+        if executor.container.host.name in others:
+            executor.kill()
+    return world

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.simulation.faults.machines import PowerCut
 from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
 from etcdmesos.simulation.options import Cores
@@ -69,7 +70,7 @@ def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> Wor
 
 def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
     """The scheduler runs without -rebuild-record until the master drops the agents' old IDs."""
-    world = cluster_on_volumes(cores, agents=6)
+    world = cluster_on_volumes(cores, agents=6, served_note=False)
     world.inject(PowerCut(pick=15, seconds=10.0))
     world.records.restore(None)
     world.run(620.0)
@@ -104,3 +105,8 @@ def a_minority_returns_beside_a_newer_backup(cores: Cores | None = None) -> Worl
     world.run(30.0)
     run_until(world, lambda: bool(saved_record(world).reseeds))
     return world
+
+
+def allow_empty_start(world: World) -> None:
+    """Restart the schedulers with permission to abandon this framework's data."""
+    world.restart_schedulers(start_empty=(origin_of(saved_record(world).framework_id),))

@@ -5,7 +5,6 @@ Each takes the step functions under test (`cores`), and returns its world before
 
 from __future__ import annotations
 
-from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.schedulers import SchedulerReplaced, StoreAway
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World
@@ -34,14 +33,6 @@ def a_replaced_scheduler_wakes_up(cores: Cores | None = None) -> World:
     world = healthy_cluster(cores, agents=4, cluster_size=3)
     world.inject(SchedulerReplaced(pick=0, seconds=5.0))
     world.run(30.0)
-    return world
-
-
-def agents_are_slow_to_find_a_new_master(cores: Cores | None = None) -> World:
-    """The agents register late, so the new master does not answer the first reconciliation."""
-    world = healthy_cluster(cores, agents=4, cluster_size=3)
-    world.inject(MasterAway(pick=59, seconds=5.0))
-    world.run(80.0)
     return world
 
 
@@ -96,7 +87,6 @@ def the_master_fails_over_while_a_reseed_waits(cores: Cores | None = None) -> Wo
 ALL = (
     a_member_dies_while_zookeeper_is_away,
     a_replaced_scheduler_wakes_up,
-    agents_are_slow_to_find_a_new_master,
     a_third_dies_before_two_are_replaced,
     the_volume_of_a_removed_member_returns,
     a_learner_dies,

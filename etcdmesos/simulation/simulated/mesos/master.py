@@ -10,6 +10,7 @@ from typing import Any
 from attrs import frozen
 
 from etcdmesos.cluster.state import commands
+from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.embedded.state_endpoint import slave_full
 from etcdmesos.local_mesos.model import master, records
@@ -165,7 +166,10 @@ class Master(master.Master):
                 exchange.reply(refusal)
                 return
             exchange.reply(None)
-            self._on_call(request)
+            offers = {offer.id for offer in self.records.offers_of(framework_id=framework.id)}
+            # The master drops a launch whose offers it has rescinded.
+            if not isinstance(request.command, Launch) or offers >= set(request.command.offer_ids):
+                self._on_call(request)
             self.handle_scheduler_call(framework, to_api_call(request.command, framework.id))
 
     def _subscribe(self, request: SubscribeCall) -> None:

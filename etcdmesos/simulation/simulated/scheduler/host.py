@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.commands import (
     ProbeProgress,
     SignCertificate,
 )
-from etcdmesos.cluster.state.events import CertificateSigned, StopAsked
+from etcdmesos.cluster.state.events import CertificateSigned, EndingsRead, StopAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
@@ -201,6 +201,10 @@ class SchedulerHost(Supervised[Model, Record]):
         """Connect the new process to ZooKeeper, and join the schedulers' leader election if any."""
         world = self._world
         world.see(f.SchedulerStarted(process=self.process))
+        record, origin = world.ledger.saved_record, world.records.served_origin
+        if world.options.served_note and origin and not (record and record.served):
+            note = EndingsRead(origins=frozenset(), served=frozenset({origin}))
+            clock.call_after(0.0, core.post, note)
         self._client.start()
         if world.settings.elected:
             name = f"{self.host.name}-{self.process}"

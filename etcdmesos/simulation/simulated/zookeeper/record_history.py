@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from etcdmesos.backups.manifest import origin_of
 from etcdmesos.simulation.simulated.zookeeper.service import Znode
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ class RecordHistory:
         self._world = world
         self.history: list[SavedRecord] = []
         """The saved versions, oldest first."""
+        self.served_origin = ""
+        """The last cluster that has served, unless it was uninstalled or forgotten."""
 
     def on_znode_written(self, process: int, path: str, data: bytes | None) -> None:
         """Remember a scheduler's write to the record's znode, and report it to the observer."""
@@ -36,6 +39,11 @@ class RecordHistory:
         if data is not None:
             self.history.append(SavedRecord(world.clock.now, world.zookeeper.tree.znodes[path]))
         world.observer.on_record_saved(process, data)
+        record = world.ledger.saved_record
+        if record is None or record.uninstalling:
+            self.served_origin = ""
+        elif record.served:
+            self.served_origin = origin_of(record.installation_id)
 
     def restore(self, saved: SavedRecord | None) -> None:
         """Start ZooKeeper with an earlier record, or none.  All sessions and schedulers end."""
