@@ -288,6 +288,8 @@ reconcile:
       - plan_connections
       - save_admin_url
       - plan_closing
+      # A move out may begin the uninstall, after which no former member gets a command.
+      - plan_move
       # Stop former members, and release their data.  plan_volumes then destroys the released volumes.
       - keep_unknown_tasks
       - hold_leftovers
@@ -304,7 +306,6 @@ reconcile:
       - plan_corrupt_alarm
       - plan_leader_transfer
       - plan_rollout
-      - plan_move
       # Act on those marks, one change at a time.
       - plan_membership
       # Reseed as the last resort, after the restarts above have had their chance.

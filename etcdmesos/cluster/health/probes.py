@@ -159,7 +159,8 @@ def _is_leader(model: Model, member: Member) -> bool:
 def _may_accept_write(model: Model, member: Member) -> bool:
     """Return whether a write through `member` may succeed.
 
-    The write would time out if the member is dead or silent, or follows a dead leader.
+    The write would time out if the member is dead or silent, or follows a dead leader.  It would
+    overlook an alarm if the member is no longer probed.
     """
     view = model.member_view(member.name)
     latest = view.latest
@@ -170,6 +171,7 @@ def _may_accept_write(model: Model, member: Member) -> bool:
         and serves(model.record, latest)
         and not model.has_exited(member)
         and not leader_ended(model, latest.leader)
+        and _worth_probing(model, member)
     )
 
 

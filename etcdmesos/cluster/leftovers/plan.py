@@ -56,12 +56,12 @@ def _if_kept_and_reachable(step: LeftoverStep) -> LeftoverStep:
     """Wrap `step` so that it runs only for a former member whose executor accepts commands.
 
     It also skips former members whose data needs no further work: data that was already released,
-    is about to be discarded, or is kept only because it is corrupt.
+    is about to be discarded, or is kept only because it is corrupt.  An uninstall needs none.
     """
 
     def guarded(context: Context, leftover: Leftover) -> Context:
         model = context.model
-        if leftover.released or leftover.removed_as_corrupt:
+        if leftover.released or leftover.removed_as_corrupt or model.record.uninstalling:
             return context
         about_to_be_discarded = gate.allows(model, DropLeftover(leftover), context.now)
         if about_to_be_discarded:

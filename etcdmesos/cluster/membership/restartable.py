@@ -14,6 +14,7 @@ from etcdmesos.cluster.placement.places import (
     offers_of_members_machine,
     restart_placement,
 )
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config, foreign_volume_role
 from etcdmesos.cluster.queries.members import all_members_exited, seconds_silent
 from etcdmesos.cluster.queries.memo import memoised
@@ -64,7 +65,7 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     elif not _may_restart(model, now):
         return ()
     elif lacks_usable_quorum(model, now):
-        wanted = (m for m in members if _may_have_data(model, m, now))
+        wanted = (m for m in members if _may_have_data(model, m, now) and not is_given_up(m))
     else:
         wanted = (m for m in members if restarts_in_place(model, m, now))
     return tuple(member for member in wanted if _restart_artifacts(model, member, now) is not None)

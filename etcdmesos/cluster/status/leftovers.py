@@ -13,6 +13,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.copies import leftover_backup_name
+from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import (
     data_location,
     kept_data_hosts,
@@ -193,10 +194,13 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     restore = model.record.restore
     if restore is not None and restore.stage is RestoreStage.CHOOSING:
         return  # Advise no deletion before a backup has been verified, and needs the room.
+    # Missing data may be back, so a restore searches such a volume again before it takes the room.
+    searched = {m.name for m in model.record.lost_members if m.data_gone and not is_given_up(m)}
+    searched -= model.offer_search.missing_volumes
     names = tuple(
         name
         for name in names_blocking_placement(model, now)
-        if not _will_be_released_soon(model, name)
+        if name not in searched and not _will_be_released_soon(model, name)
     )
     if names:
         kept = tuple(describe_kept_data(model, name, now) for name in names)
