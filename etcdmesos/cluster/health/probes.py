@@ -160,7 +160,7 @@ def _may_accept_write(model: Model, member: Member) -> bool:
     """Return whether a write through `member` may succeed.
 
     The write would time out if the member is dead or silent, or follows a dead leader.  It would
-    overlook an alarm if the member is no longer probed.
+    overlook an alarm if the member gets no probes.
     """
     view = model.member_view(member.name)
     latest = view.latest

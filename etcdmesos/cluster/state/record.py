@@ -649,6 +649,11 @@ class Record:
         return self.move is not None and self.move.stage is MoveStage.OUT
 
     @property
+    def has_moved_out(self) -> bool:
+        """Return whether all members have left Mesos, so that only the uninstall remains."""
+        return self.is_moving_out and self.uninstalling
+
+    @property
     def cluster_token(self) -> str:
         """Return etcd's `--initial-cluster-token` for the current generation."""
         return self.cluster_token_for(self.generation)

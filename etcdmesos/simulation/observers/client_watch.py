@@ -55,7 +55,7 @@ class ClientWatch:
         quorums_if_writable = quorums if writable else None
         # Likewise, a new cluster ID reveals a recovery, even if that cluster has failed again.
         cluster_id = world.ledger.saved_record and world.ledger.saved_record.cluster_id
-        # And a scheduler may have lost its record between two polls, and could not probe then.
+        # And a scheduler may have reconnected between two polls, and could not probe meanwhile.
         active_term = (scheduler.process, world.ledger.phases.get("recovering"))
         # A change in any of these restarts the measured time.
         conditions = (active_term, cluster_id, writable, can_probe, quorums_if_writable)

@@ -436,7 +436,7 @@ class CopyWatch:
         return evolve(census, copies=(*census.copies, *self._all_directories()))
 
     def _all_directories(self) -> Iterator[f.Copy]:
-        """Yield every undamaged data directory of our clusters, whoever may know of it."""
+        """Yield every undamaged data directory of these clusters, even if no record lists it."""
         for host in self._world.hosts.all():
             for path, data in host.disk.all_contents().items():
                 if not isinstance(data, DataDirectory) or data.cluster_id not in self._clusters:

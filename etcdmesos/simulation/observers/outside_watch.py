@@ -59,7 +59,7 @@ def try_write(world: World, *, copy_is_left: bool) -> f.WriteTried:
         reported_writable=reported_writable,
         copy_is_usable=copy_is_left or any(usable),
         has_operator=world.options.operator,
-        moved_out=record is not None and record.is_moving_out and record.uninstalling,
+        moved_out=record is not None and record.has_moved_out,
     )
 
 

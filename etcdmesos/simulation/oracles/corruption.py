@@ -101,8 +101,7 @@ def damaged_members_leave(_ledger: Ledger, fact: Settled) -> Iterator[str]:
 
 def corruption_problem(fact: Settled, model: Model) -> str:
     """Describe the corruption that remains at the end of a run, or return ""."""
-    moved_out = model.record.is_moving_out and model.record.uninstalling
-    if moved_out and not any(member.corrupt for member in model.record.members):
+    if model.record.has_moved_out and not any(member.corrupt for member in model.record.members):
         return ""  # the scheduler no longer manages the cluster
     if fact.damaged:
         return f"{', '.join(fact.damaged)} still votes with a wrong value"

@@ -85,7 +85,7 @@ def liveness_problem(fact: Settled, model: Model) -> str:
     record = model.record
     if model.phase == "healthy":
         return _healthy_cluster_problem(fact, model)
-    if record.is_moving_out and record.uninstalling:
+    if record.has_moved_out:
         if fact.lost_majority:
             return ""  # the cluster has left Mesos, so the scheduler cannot repair it
         serves = fact.keys is not None
