@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl ca and client-cert: create a CA, and certificates for applications.
+"""etcd-mesos-ctl ca and client-cert: create or renew a CA, and create certificates for applications.
 
 These commands need the CA's files, but no scheduler.
 """
@@ -6,7 +6,9 @@ These commands need the CA's files, but no scheduler.
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,7 +24,7 @@ from etcdmesos.certificates.contents import (
 )
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.statemachine.file_sync import sync, sync_if_possible
+from etcdmesos.statemachine.file_sync import replacing, sync, sync_if_possible
 from etcdmesos.units import YEAR_10000, iso
 
 from .output import Line, Output
@@ -57,7 +59,6 @@ CLIENT_FLAGS = (
     f.Flag("as-user", f.boolean, False, "also authenticate as etcd user NAME, without a password; "
            "not for use with etcd-mesos-proxy, grpc-proxy or the JSON gateway"),
 )  # fmt: skip
-INIT = "init"
 
 
 def _validity_seconds(values: Values) -> float:
@@ -69,30 +70,52 @@ def _validity_seconds(values: Values) -> float:
 
 
 def ca(_client: Client, values: Values, output: Output) -> None:
-    """Create a certificate authority, and write its certificate and key."""
-    if values["action"] != INIT:
-        raise BadUsage(f"ca {values['action']}: must be {INIT}")
+    """Create a certificate authority, or renew its certificate."""
+    if values["action"] not in ACTIONS:
+        raise BadUsage(f"ca {values['action']}: must be {' or '.join(ACTIONS)}")
+    if (expires_at := _now() + _validity_seconds(values)) >= YEAR_10000:
+        raise BadUsage("-valid-for must end before the year 10000")
+    cert_path, key_path = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
+    lines = ACTIONS[values["action"]](cert_path, key_path, expires_at)
+    output.show({"ca_cert_file": str(cert_path), "ca_key_file": str(key_path)}, lines)
+
+
+def _create_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
     from etcdmesos.adapters.certificates.authority import new_authority  # slow to import
 
-    cert_path, key_path = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
     for path in (cert_path, key_path):
         if path.exists():
             raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
-    now = _now()
-    if (expires_at := now + _validity_seconds(values)) >= YEAR_10000:
-        raise BadUsage("-valid-for must end before the year 10000")
-    issued = new_authority(now - CLOCK_SKEW_SECONDS, expires_at)
+    issued = new_authority(_now() - CLOCK_SKEW_SECONDS, expires_at)
     _write_key_and_certificate(cert_path, key_path, issued)
-    document = {"ca_cert_file": str(cert_path), "ca_key_file": str(key_path)}
-    lines = [
+    return [
         Line(f"created {cert_path} and {key_path}"),
-        Line("Copy both files to every scheduler's host, and start the schedulers with"),
+        Line("To replace a cluster's CA: etcd-mesos-ctl explain guide/security.md#rotate-the-ca"),
+        Line("For a new cluster, copy both files to every scheduler's host, and set"),
         Line(f"  -ca-cert-file={cert_path} -ca-key-file={key_path}", no_wrap=True),
-        Line(
-            "Keep the key secret: anyone who has it can issue certificates for members and users."
-        ),
+        Line("Keep the key secret: anyone who has it can issue certificates."),
     ]
-    output.show(document, lines)
+
+
+def _renew_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
+    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
+
+    certificates = Authority.read(str(cert_path), str(key_path)).renewed(expires_at)
+    try:
+        with replacing(cert_path.resolve()) as new:
+            new.write_bytes(certificates)
+            shutil.copymode(cert_path, new)
+            _copy_owner(cert_path, new)
+        sync_if_possible(cert_path.parent)
+    except OSError as error:
+        raise BadUsage(f"{cert_path} cannot be written: {error.strerror}") from None
+    return [
+        Line(f"{cert_path} is valid until {_iso_date(expires_at)}"),
+        Line("To put it into effect: etcd-mesos-ctl explain guide/security.md#renew-the-ca"),
+    ]
+
+
+ACTIONS = {"init": _create_ca, "renew": _renew_ca}
 
 
 def client_cert(_client: Client, values: Values, output: Output) -> None:
@@ -134,11 +157,32 @@ def _write_key_and_certificate(certificate: Path, key: Path, issued: IssuedCerti
     Raises BadUsage.
     """
     _create_file(key, issued.key, 0o600)
+    if secret := _secret_of_the_daemons(key.parent):
+        _copy_owner(secret, key)
     try:
         _create_file(certificate, issued.certificate, 0o644)
     except BadUsage:
         key.unlink()
         raise
+
+
+def _secret_of_the_daemons(folder: Path) -> Path | None:
+    """Return a secret that the daemons' account owns, if `folder` is root's folder from `init`.
+
+    In a folder that others can write to, anybody could plant such a file to get the new key.
+    """
+    status = folder.stat()
+    if status.st_uid != 0 or status.st_mode & 0o022 or not (folder / "scheduler.yaml").exists():
+        return None
+    files = {path: path.lstat() for path in sorted(folder.iterdir())}
+    return next((path for path, s in files.items() if s.st_uid and not s.st_mode & 0o077), None)
+
+
+def _copy_owner(source: Path, target: Path) -> None:
+    """Give `target` the owner and group of `source`, if this user may do that."""
+    with suppress(OSError):
+        owner = source.stat()
+        os.lchown(target, owner.st_uid, owner.st_gid)
 
 
 def _create_file(path: Path, content: bytes, mode: int) -> None:

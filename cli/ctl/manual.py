@@ -64,12 +64,12 @@ def _redirects() -> dict[str, str]:
 
 
 def _without_fences(lines: Iterable[str]) -> Iterator[str]:
-    """Turn fenced code into indented code."""
+    """Turn fenced code into indented code, and leave out comments."""
     fenced = False
     for line in lines:
         if line.startswith("```"):
             fenced = not fenced
-        else:
+        elif not line.lstrip().startswith("<!--"):
             yield _INDENT + line if fenced else line
 
 

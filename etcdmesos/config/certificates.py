@@ -83,8 +83,8 @@ def _check_member_certificates(config: SchedulerConfig, authority: Authority) ->
     certificate = config.ca_cert_file
     if authority.until <= _now():
         raise BadUsage(
-            f"-ca-cert-file={certificate}: has expired ({iso(authority.until)}): renew it, or "
-            "create a new CA with etcd-mesos-ctl ca init"
+            f"-ca-cert-file={certificate}: has expired ({iso(authority.until)}): renew it "
+            "with etcd-mesos-ctl ca renew"
         )
     # Test the CA with a certificate for a made-up member.
     trial = member_contents(

@@ -183,6 +183,21 @@ class Authority:
         issuers = x509.load_pem_x509_certificates(self.certificates)
         return not _is_ca(certificate) and any(_has_issued(ca, certificate) for ca in issuers)
 
+    def renewed(self, until: float) -> bytes:
+        """Return `certificates`, in which this CA's now expires at `until`.  Raises BadUsage."""
+        old = self._certificate
+        if old.issuer != old.subject:
+            raise BadUsage("another CA has signed this one: ask it for a new certificate")
+        since = old.not_valid_before_utc.timestamp()
+        builder = _builder(self._key.public_key(), old.subject, old.subject, since, until)
+        for extension in old.extensions:
+            # That identifier may contain the old serial number.
+            if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
+                builder = builder.add_extension(extension.value, extension.critical)
+        trusted = x509.load_pem_x509_certificates(self.certificates)
+        others = (ca for ca in trusted if ca != old)
+        return b"".join(map(_pem, (builder.sign(self._key, hashes.SHA256()), *others)))
+
     def issue(self, contents: CertificateContents) -> IssuedCertificate:
         """Generate a key, and sign a certificate for it."""
         key = new_key()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import ssl
 from pathlib import Path
@@ -9,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.certificates.authority import Authority, BadPublicKey, new_key, public_pem
-from etcdmesos.certificates.contents import CertificateContents, client_contents
+from etcdmesos.certificates.contents import DAY, CertificateContents, client_contents
 from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
 
 NOW = 1_800_000_000.0
+NOBODY = 65534
 
 
 @pytest.fixture(scope="module")
@@ -85,6 +87,37 @@ def test_ca_init_does_not_overwrite_an_existing_ca(folder) -> None:
     with pytest.raises(BadUsage, match="exists"):
         ctl.run(["ca", "init", *ca_flags(folder)], {})
     assert (folder / "ca.key").read_bytes() == before
+
+
+def test_ca_renew_extends_the_ca_and_keeps_its_certificates_valid(folder, tmp_path) -> None:
+    """The file also trusts another CA, as during a rotation."""
+    ctl.run(["ca", "init", "-valid-for=2d", *ca_flags(tmp_path)], {})
+    ctl.run(["client-cert", "shop", f"-into={tmp_path}", *ca_flags(tmp_path)], {})
+    certificate, other = tmp_path / "ca.crt", (folder / "ca.crt").read_text()
+    certificate.write_text(certificate.read_text() + other)
+    certificate.chmod(0o640)
+    before = Authority.read(str(certificate), f"{tmp_path}/ca.key")
+
+    ctl.run(["ca", "renew", "-valid-for=12d", *ca_flags(tmp_path)], {})
+
+    after = Authority.read(str(certificate), f"{tmp_path}/ca.key")
+    assert after.until - before.until == pytest.approx(10 * DAY, abs=600)
+    assert after.fingerprints[1:] == before.fingerprints[1:]
+    assert peer_certificate(tmp_path / "shop.crt", certificate)
+    assert certificate.stat().st_mode & 0o777 == 0o640
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.parametrize(("mode", "owner"), [(0o755, NOBODY), (0o1777, 0)])
+def test_a_new_key_gets_the_owner_of_the_secrets_unless_anybody_could_plant_one(
+    tmp_path, mode, owner
+) -> None:
+    (tmp_path / "scheduler.yaml").touch()
+    (tmp_path / "token").touch(0o600)
+    os.chown(tmp_path / "token", NOBODY, NOBODY)
+    tmp_path.chmod(mode)
+    ctl.run(["ca", "init", *ca_flags(tmp_path)], {})
+    assert (tmp_path / "ca.key").stat().st_uid == owner
 
 
 @pytest.mark.parametrize(
