@@ -80,7 +80,7 @@ def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names
 
     def below_tmp_path(text):
         text = text.replace("/etc/", f"{tmp_path}/etc/").replace("-C / ", f"-C {tmp_path} ")
-        return text.replace("-o etcd-mesos", f"-o {os.geteuid()}")
+        return text.replace("~/", "").replace("-o etcd-mesos", f"-o {os.geteuid()}")
 
     def run_guide_commands(page, text):
         script = below_tmp_path(block_with(f"docs/guide/{page}", text))
@@ -103,7 +103,7 @@ def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names
 
 def test_the_production_pages_command_chooses_the_proven_reseed_policy(tmp_path, monkeypatch):
     command = block_with("docs/guide/production.md", "etcd-mesos-ctl init")
-    _program, _init, _folder, *flags = shlex.split(command.replace("\\\n", ""))
+    _program, _init, _folder, *flags = shlex.split(command.replace("\\\n", ""), comments=True)
     monkeypatch.chdir(tmp_path)
     Path("s3.key").write_text("KEY:SECRET")
     output = " ".join(init("shop", *flags, CURRENT_USER_FLAG).split())

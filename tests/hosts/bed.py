@@ -57,6 +57,16 @@ class Bed:
             self._dropped += firewall.take_dropped(machine.host)
             self.network.remove(machine.host)
 
+    def replace(self, machines: list[Machine]) -> None:
+        """Switch the machines off for good, and boot new ones with the same names."""
+        self.power_off(machines)
+        for machine in machines:
+            self.machines.remove(machine)
+            machine.delete()
+            self.machines.append(Machine(machine.host))
+        self.machines.sort(key=lambda machine: HOSTS.index(machine.host))
+        self.power_on([self[machine.name] for machine in machines])
+
     def cut(self, senders: list[Machine], receivers: list[Machine]) -> None:
         """Drop all packets from `senders` to `receivers`, until `heal` is called."""
         report(f"cut: from {_names(senders)} to {_names(receivers)}")

@@ -5,7 +5,7 @@ from contextlib import suppress
 
 from tests.hosts import infrastructure, installation
 from tests.hosts.bed import Bed
-from tests.hosts.installation import FOLDER, SCHEDULER_UNIT
+from tests.hosts.installation import FOLDER, SCHEDULER_UNIT, Downloads
 from tests.hosts.layout import Role
 from tests.hosts.ledger import Ledger
 from tests.hosts.machine import Machine
@@ -21,8 +21,8 @@ class NoActiveScheduler(CommandFailed):
 class Cluster:
     """Installs etcd-mesos on a new bed, and starts the writers."""
 
-    def __init__(self, bed: Bed) -> None:
-        installation.install(bed)
+    def __init__(self, bed: Bed, downloads: Downloads) -> None:
+        installation.install(bed, downloads)
         self.bed = bed
         self.ledger = Ledger(bed.with_role(Role.PROXY))
 
@@ -31,11 +31,16 @@ class Cluster:
         __tracebackhide__ = True
         machine = on or self.bed["laptop"]
         report(f"[{machine.name}] etcd-mesos-ctl {arguments}")
-        return machine.run(f"etcd-mesos-ctl {arguments}", timeout=timeout)
+        config = f"-config={FOLDER}/scheduler.yaml " * (machine.host.role is Role.SCHEDULER)
+        return machine.run(f"etcd-mesos-ctl {config}{arguments}", timeout=timeout)
 
     def status(self) -> dict:
         """Return /v1/status of the active scheduler.  Raises NoActiveScheduler."""
         return self._active()[1]
+
+    def finding(self, name: str) -> str:
+        """Return the text of the status's findings with this name, or ""."""
+        return "".join(one["text"] for one in self.status()["findings"] if one["name"] == name)
 
     def active_scheduler(self) -> Machine:
         return self._active()[0]
@@ -68,6 +73,11 @@ class Cluster:
             names = [name for name, agent in self.serving_members().items() if agent.zone == zone]
             self.ctl(f"move-leader {names[0]} -wait")
             wait_for(lambda: self.etcd_leader() in self.bed.in_zone(zone), "the leader has moved")
+
+    def release_leftovers(self) -> None:
+        """Delete the data of former members, so that their agents have room again."""
+        for leftover in self.status()["leftovers"]:
+            self.ctl(f"release {leftover['member']}")
 
     def wait_until_healthy(self) -> None:
         """Wait until Mesos, all running schedulers and writers, and three members work."""

@@ -1,4 +1,4 @@
-"""Gives each story a healthy cluster, and checks the ledger and the firewalls after it.
+"""Gives each story a healthy cluster, and checks the ledger, Prometheus and the firewalls after it.
 
 Stories share one installation, because it takes minutes.  After a failure, the logs are saved, and
 the next story gets new machines.
@@ -11,9 +11,11 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
+from tests.hosts import prometheus
 from tests.hosts.bed import Bed, running_bed
-from tests.hosts.cluster import Cluster, NoActiveScheduler
+from tests.hosts.cluster import SIZE, Cluster, NoActiveScheduler
 from tests.hosts.folders import FAILURES
+from tests.hosts.installation import Downloads
 from tests.hosts.run import is_isolated
 from tests.hosts.shell import report, write_file
 
@@ -32,8 +34,8 @@ class SharedBed:
         self.bed = self.bed or self._stack.enter_context(running_bed())
         return self.bed
 
-    def install(self) -> Cluster:
-        self.cluster = self.cluster or Cluster(self.boot())
+    def install(self, downloads: Downloads) -> Cluster:
+        self.cluster = self.cluster or Cluster(self.boot(), downloads)
         return self.cluster
 
     def save_logs(self, story: str) -> None:
@@ -49,6 +51,10 @@ class SharedBed:
         self.bed = None
         self.cluster = None
         self._stack.close()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "everyday: no alert may page during this story")
 
 
 @pytest.fixture(scope="session")
@@ -74,7 +80,7 @@ def shared_bed(_session_bed: SharedBed, request: pytest.FixtureRequest) -> Itera
 
 @pytest.fixture
 def cluster(shared_bed: SharedBed) -> Cluster:
-    installed = shared_bed.install()
+    installed = shared_bed.install(Downloads())
     installed.wait_until_healthy()
     return installed
 
@@ -93,6 +99,11 @@ def pytest_runtest_call(item: pytest.Item):
         cluster.wait_until_healthy()
         acknowledged = len(cluster.ledger.acknowledged())
         assert cluster.ledger.missing() == [], "acknowledged writes are missing"
+        prometheus.wait_for_scrapes(cluster.bed, members=SIZE)
+        if item.get_closest_marker("everyday"):
+            # Restarts of the schedulers add up over several stories.
+            pages = prometheus.pages_since(cluster.bed, started_at) - {"EtcdSchedulerCrashLooping"}
+            assert not pages, "an everyday procedure has paged"
         assert cluster.bed.take_dropped() == [], "the manual's table of ports lacks these"
         report(
             f"all {acknowledged} acknowledged writes are there;"

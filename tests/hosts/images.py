@@ -121,6 +121,12 @@ def build_mesos(root: Path, scratch: Path) -> None:
     run("gcc", "-O1", "-w", "-rdynamic", "-o", programs / "mesosd", MESOSD, scratch / "unused.c")
 
 
+def build_prometheus(root: Path, scratch: Path) -> None:
+    unpack_packages(["prometheus"], scratch / "package", scratch)
+    (root / "usr/local/bin").mkdir(parents=True)
+    shutil.copy(scratch / "package/usr/bin/prometheus", root / "usr/local/bin")
+
+
 def unpack_packages(packages: list[str], root: Path, scratch: Path) -> None:
     root.mkdir(parents=True, exist_ok=True)
     unpack(set_up_private_apt(SUITE, scratch / "apt"), packages, root)
@@ -132,6 +138,7 @@ LAYERS = {
     "base": (build_base, ()),
     "python": (build_python, ()),
     "zookeeper": (build_zookeeper, ()),
+    "prometheus": (build_prometheus, ()),
     "mesos": (build_mesos, (MESOSD, *STAND_INS.values())),
 }
 """The function that builds each layer, and the project's files that go into it."""

@@ -26,9 +26,9 @@ class Role(Enum):
     PROXY = "Proxies"
     STORE = "Backup target"
     OPERATOR = "Operators"
-    # The bed has no machine with these roles.
-    APPLICATION = "Applications"
     PROMETHEUS = "Prometheus"
+    # The bed has no machine with this role.
+    APPLICATION = "Applications"
 
 
 @frozen
@@ -73,6 +73,7 @@ HOSTS = (
     Host("app1", Role.PROXY, "c", 40),
     Host("store", Role.STORE, OFFICE, 50),
     Host("laptop", Role.OPERATOR, OFFICE, 60),
+    Host("prometheus", Role.PROMETHEUS, OFFICE, 70),
 )
 
 

@@ -7,9 +7,13 @@ from itertools import pairwise
 
 from tests.hosts.machine import Machine
 from tests.hosts.services import add_service
-from tests.hosts.shell import wait_for
+from tests.hosts.shell import report, wait_for
 
 PREFIX = "/ledger/"
+UNLOGGED_SECONDS = 12
+"""The change log may lack the writes of the last 10 s, and a segment takes time to store."""
+LOGIN_FILE = "/etc/etcd-login.json"
+"""If an application has this file, it logs in to etcd with the `name` and `password` in it."""
 _FILE = "/var/lib/ledger"
 
 
@@ -18,9 +22,10 @@ class Ledger:
 
     def __init__(self, apps: list[Machine]) -> None:
         self._apps = apps
+        self._given_up: set[str] = set()
         for app in apps:
             app.path(_FILE).touch()
-            command = f"/usr/bin/python3 /media/writer.py {PREFIX}{app.name}/ {_FILE}"
+            command = f"/usr/bin/python3 /media/writer.py {PREFIX}{app.name}/ {_FILE} {LOGIN_FILE}"
             add_service(app.path("/"), "writer", command)
             app.run("systemctl daemon-reload; systemctl start writer")
 
@@ -43,15 +48,27 @@ class Ledger:
 
     def missing(self) -> list[str]:
         """Return the acknowledged keys that any running application cannot read back."""
-        expected = self.acknowledged().keys()
+        expected = self.acknowledged().keys() - self._given_up
         readers = [app for app in self._apps if app.is_on]
         assert readers, "no application is on"
         return sorted({key for app in readers for key in expected - _stored_keys(app)})
 
+    def give_up(self, since: float, until: float) -> list[str]:
+        """Accept the loss of writes that were sent between these times, and return their keys."""
+        sent_at = self.acknowledged()
+        lost = [key for key in self.missing() if since <= sent_at[key] <= until]
+        report(f"{len(lost)} writes are lost, as the manual announces")
+        self._given_up.update(lost)
+        return lost
+
 
 def call_etcd(app: Machine, method: str, request: dict) -> dict:
     """Call etcd's JSON API, such as "kv/range", through the proxy on `app`."""
-    command = f"curl -sS --fail-with-body --max-time 30 -d @- http://127.0.0.1:2379/v3/{method}"
+    curl = "curl -sS --fail-with-body --max-time 30 http://127.0.0.1:2379/v3"
+    command = f"{curl}/{method} -d @-"
+    if app.path(LOGIN_FILE).exists():
+        token = json.loads(app.run(f"{curl}/auth/authenticate -d @{LOGIN_FILE}"))["token"]
+        command += f" -H 'Authorization: {token}'"
     return json.loads(app.run(command, stdin=json.dumps(request)))
 
 

@@ -1,4 +1,4 @@
-"""Builds what an operator would download: the product's wheels, etcd, and a single-file ctl."""
+"""Builds what an operator would download: wheels, etcd, and a single-file ctl."""
 
 import hashlib
 import shutil
@@ -6,11 +6,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.hosts.folders import DOWNLOADS, MEDIA, WHEELS
+from tests.hosts.folders import DOWNLOADS, MEDIA, PROJECT, WHEELS
 from tests.hosts.shell import run
 from tests.support.fetching import locked_versions
 
-ETCD_VERSION = "3.5.30"
+ETCD_VERSIONS = ("3.4.23", "3.5.30")
+LAST_RELEASE = "24f66cfa"
+"""The commit from which the upgrade starts."""
 
 
 def build_media(tree: Path) -> None:
@@ -22,10 +24,25 @@ def build_media(tree: Path) -> None:
     shutil.copytree(_dependencies(product, tree), wheels, dirs_exist_ok=True)
     shutil.copy(tree / "bin/etcd-mesos-ctl", MEDIA)
     shutil.copy(Path(__file__).with_name("writer.py"), MEDIA)
-    # The archive has the name and the layout of etcd's releases.
-    archive = MEDIA / f"etcd-v{ETCD_VERSION}-linux-amd64.tar.gz"
-    etcd = DOWNLOADS / "etcd"
-    run("tar", "-c", "--dereference", "-I", "gzip -1", "-f", archive, "-C", etcd, ETCD_VERSION)
+    shutil.copytree(_last_release(), MEDIA / "released")
+    for version in ETCD_VERSIONS:
+        # The archive has the name and the layout of etcd's releases.
+        archive = MEDIA / f"etcd-v{version}-linux-amd64.tar.gz"
+        etcd = DOWNLOADS / "etcd"
+        run("tar", "-c", "--dereference", "-I", "gzip -1", "-f", archive, "-C", etcd, version)
+
+
+def _last_release() -> Path:
+    """Return a folder with the wheels of the last release, building them from git if needed."""
+    folder = WHEELS / LAST_RELEASE
+    if not folder.exists():
+        with tempfile.TemporaryDirectory(dir=WHEELS) as name:
+            clone = Path(name)
+            run("git", "clone", "--quiet", "--shared", "--no-checkout", PROJECT, clone)
+            run("git", "-C", clone, "checkout", "--quiet", LAST_RELEASE)
+            run(sys.executable, clone / "packaging/build_dist.py")
+            (clone / "dist").rename(folder)
+    return folder
 
 
 def _dependencies(product: Path, tree: Path) -> Path:

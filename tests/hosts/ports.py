@@ -8,7 +8,7 @@ from tests.hosts import manual
 from tests.hosts.layout import STORE_PORT, Role
 
 TABLE = "guide/security.md#ports"
-CHOSEN_PORTS = {Role.STORE: str(STORE_PORT), Role.PROXY: "2381"}
+CHOSEN_PORTS = {Role.STORE: str(STORE_PORT), Role.PROXY: "9379"}
 """The bed's choice where the table says "The port in …", by the role that listens."""
 
 
@@ -29,9 +29,10 @@ INFRASTRUCTURE = (
     Rule(Role.MASTER, Role.MASTER, "5050"),
     Rule(Role.AGENT, Role.MASTER, "5050"),
     Rule(Role.MASTER, Role.AGENT, "5051"),
-    Rule(Role.SCHEDULER, Role.SCHEDULER, "22"),
-    Rule(Role.SCHEDULER, Role.PROXY, "22"),
-    Rule(Role.SCHEDULER, Role.OPERATOR, "22"),
+    *(
+        Rule(Role.SCHEDULER, role, "22")
+        for role in (Role.SCHEDULER, Role.AGENT, Role.PROXY, Role.OPERATOR, Role.PROMETHEUS)
+    ),
 )
 """What ZooKeeper and Mesos need among themselves, and ssh for the manual's commands."""
 

@@ -16,6 +16,7 @@ LAYERS = {
     Role.PROXY: ("python", "base"),
     Role.STORE: ("python", "base"),
     Role.OPERATOR: ("base",),
+    Role.PROMETHEUS: ("prometheus", "base"),
 }
 """The images on each role's disk, from the top down."""
 

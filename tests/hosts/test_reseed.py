@@ -5,11 +5,13 @@ import json
 from tests.hosts import infrastructure, lost_record
 from tests.hosts.layout import ZONES, Role
 from tests.hosts.ledger import PREFIX
+from tests.hosts.procedure import follow
 from tests.hosts.shell import report, wait_for
 
 
 def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(cluster, bed):
     ledger, node = cluster.ledger, bed["node1"]
+    follow(bed, "guide/operating.md#change-settings")
     members = cluster.serving_members()
     (seed,) = (name for name, agent in members.items() if agent.zone == "a")
     former = " ".join(sorted(members.keys() - {seed}))
@@ -22,7 +24,10 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     with infrastructure.without_majority(bed["zk1"], bed["mesos1"]):
         infrastructure.wait_for_mesos(bed)
         before_reseed = ledger.acknowledged().keys()
-        wait_for(lambda: cluster.ctl(f"declare-dead {former}", on=node), "the loss is accepted")
+        dry_run = f"declare-dead -dry-run {former}"
+        wait_for(lambda: cluster.ctl(dry_run, on=node), "Mesos has noticed the loss")
+        names = {"etcd-1 etcd-2": former}
+        follow(bed, "guide/runbooks.md#members-that-mesos-has-lost-sight-of", names)
         wait_for(lambda: cluster.ctl(f"reseed -member={seed}", on=node), "a reseed starts")
         wait_for(lambda: cluster.status()["reseeds"], "the reseed is complete")
         ledger.wait_for_writes()
@@ -41,8 +46,6 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     assert volumes(bed) >= before_return
 
     bed.heal()
-    lost_record.stop_schedulers(bed)
-    lost_record.delete_record(bed)
     lost_record.rebuild_record(bed)
     cluster.wait_until_healthy()
     assert cluster.status()["cluster_id"] == cluster_id
@@ -52,9 +55,9 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     assert not on_seed & missing
     wait_for(lambda: missing <= lost_writes(cluster, node), "lost-writes lists the other writes")
 
-    cluster.ctl(f"lost-writes -put-back -prefix={PREFIX}", on=node)
-    for leftover in cluster.status()["leftovers"]:
-        cluster.ctl(f"release {leftover['member']}")
+    leftovers = " ".join(leftover["member"] for leftover in cluster.status()["leftovers"])
+    names = {"order-": PREFIX, "etcd-1 etcd-2": leftovers}
+    follow(bed, "guide/restoring.md#recover-lost-writes", names)
     wait_for(lambda: not cluster.status()["leftovers"], "the former members are deleted")
     assert cluster.member_zones() == list(ZONES)
 

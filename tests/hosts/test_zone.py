@@ -38,21 +38,19 @@ def test_the_zone_with_all_leaders_is_lost_and_returns(cluster, bed):
     report(f"FIGURE: three members serve {time.monotonic() - lost_at:.0f} s after the zone's loss")
     cluster.wait_until_healthy()
     assert cluster.ledger.missing() == []
-    assert not zone_finding(cluster), "no better spread is possible while the zone is off"
+    assert not cluster.finding("zone_majority"), (
+        "no better spread is possible while the zone is off"
+    )
 
     bed.power_on(bed.in_zone(zone))
     cluster.wait_until_healthy()
-    text = wait_for(lambda: zone_finding(cluster), "a finding says that one zone has a majority")
+    text = wait_for(
+        lambda: cluster.finding("zone_majority"), "a finding says that one zone has a majority"
+    )
     report(text)
     assert "zone_majority" in cluster.ctl("status")
     assert "ZONE" in cluster.ctl("status -v")
     cluster.ctl(re.search(r"etcd-mesos-ctl (replace [\w-]+)", text)[1] + " -wait")
     cluster.wait_until_healthy()
     assert cluster.member_zones() == list(ZONES)
-    assert not zone_finding(cluster)
-
-
-def zone_finding(cluster) -> str:
-    """Return the text of the finding that one zone can stop the cluster, or ""."""
-    findings = cluster.status()["findings"]
-    return "".join(finding["text"] for finding in findings if finding["name"] == "zone_majority")
+    assert not cluster.finding("zone_majority")

@@ -1,0 +1,52 @@
+"""The CA is renewed, rotated, and renewed too late."""
+
+import pytest
+
+from tests.hosts.installation import FOLDER
+from tests.hosts.procedure import follow
+from tests.hosts.shell import CommandFailed, wait_for
+
+SHORT_LIFETIME_SECONDS = 240
+
+
+@pytest.mark.everyday
+def test_the_ca_is_rotated(cluster, bed):
+    node = bed["node1"]
+    node.run(f"cp {FOLDER}/ca.crt old-ca.crt; cp {FOLDER}/proxy.* .")
+
+    follow(bed, "guide/security.md#rotate-the-ca")
+
+    assert len(ca_certificates(bed)) == 1
+    assert node.path("/root/old-ca.crt").read_text() not in ca_certificates(bed)
+    url = cluster.ctl("endpoints").strip().split(",")[0]
+    request = f"curl -fsS --cacert {FOLDER}/ca.crt {url}/version"
+    node.run(f"{request} --cert {FOLDER}/proxy.crt --key {FOLDER}/proxy.key")
+    with pytest.raises(CommandFailed, match="alert"):
+        node.run(f"{request} --cert proxy.crt --key proxy.key")
+
+
+def test_the_ca_is_renewed_in_time_and_again_after_it_has_expired(cluster, bed):
+    """The first renewal is for a few minutes only."""
+    members, cluster_id = cluster.serving_members(), cluster.status()["cluster_id"]
+    short = {"ca renew": f"ca renew -valid-for={SHORT_LIFETIME_SECONDS}"}
+    follow(bed, "guide/security.md#renew-the-ca", short)
+    cluster.wait_until_healthy()
+    assert len(ca_certificates(bed)) == 1
+    assert cluster.finding("certificate")
+
+    has_expired = f"openssl x509 -checkend 0 -in {FOLDER}/ca.crt || true"
+    wait_for(lambda: "will expire" in bed["node1"].run(has_expired), "the CA has expired")
+    with pytest.raises(CommandFailed):
+        bed["app1"].run("curl -fsS --max-time 10 127.0.0.1:2379/version")
+
+    follow(bed, "guide/security.md#renew-the-ca")
+    assert not cluster.finding("certificate")
+    assert cluster.serving_members() == members
+    assert cluster.status()["cluster_id"] == cluster_id
+
+
+def ca_certificates(bed) -> set[str]:
+    """Return the contents of all copies of ca.crt."""
+    copies = [bed[name].path(f"{FOLDER}/ca.crt") for name in ("node1", "node2", "app1", "app2")]
+    copies += [bed["laptop"].path("/root/ca.crt"), bed["prometheus"].path("/etc/prometheus/ca.crt")]
+    return {copy.read_text() for copy in copies}
