@@ -32,13 +32,14 @@ PLACEHOLDERS = """
 A placeholder is in italics here, and in capitals in `explain`.  The JSON of a reason has its value
 under `about`.  The key is the placeholder's name, with these exceptions:
 """
+_LONG_END = re.compile(r"(?<=.{30})[:;] .{40,}")
+"""The second half of a long message.  It is usually the remedy, which the next cell has too."""
 
 
 def page() -> str:
     """Return the Markdown reference of the problems and reason codes that the status reports."""
     advice = read_advice()
     topics = _codes_by_topic()
-    contents = " ·\n".join(map(md.link, ("Findings", *topics, "Placeholders")))
     findings = (
         (md.code_list(finding.names), _relink(finding.meaning), _relink(finding.remedy))
         for finding in advice.findings
@@ -48,7 +49,6 @@ def page() -> str:
     )
     return md.document(
         INTRODUCTION,
-        contents,
         "## Findings",
         md.table(("finding", "meaning", "what to do"), findings),
         *(
@@ -92,9 +92,8 @@ def _topic_section(title: str, codes: Sequence[Code], advice: Advice) -> Iterato
 
 
 def _messages(codes: Sequence[Code], advice: Advice) -> str:
-    return " <br> ".join(
-        f"`{code}`: {advice.message(code, '*{}*'.format, optional_parts=False)}" for code in codes
-    )
+    texts = {code: advice.message(code, "*{}*".format, optional_parts=False) for code in codes}
+    return " <br> ".join(f"`{code}`: {_LONG_END.sub(' …', text)}" for code, text in texts.items())
 
 
 def _relink(text: str) -> str:
