@@ -106,6 +106,15 @@ def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
     assert "backups_unreadable" in stage.play(f"{RESTART}\ncatalogue 60@150\n{LOSE_QUORUM}")
 
 
+def test_a_new_backup_url_is_named_as_the_reason_for_a_missing_backup():
+    stage = stage_after("given healthy backups=yes\ncatalogue 60@150")
+    former = stage.settings.backups
+    stage.settings = evolve(stage.settings, backups=evolve(former, target="s3://new"))
+    findings = stage.play(f"{RESTART}\ntick 1\ncatalogue\nfindings")
+    assert f"which has changed from {former.target}" in findings
+    assert "mounted" not in findings
+
+
 def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():
     """The record names a backup that is 60 s old, but the target lists only one that is 7200 s old.
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import MISSING_AT_TARGET, Catalogue, is_newer, origin_of
+from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
 from etcdmesos.backups.restorable import Fault, has_lost_segments, round_robin
 from etcdmesos.backups.source import BROKEN_BACKUP_REASON
@@ -20,7 +20,7 @@ from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.member_choice import estimated_snapshot_size, member_to_back_up
 from etcdmesos.cluster.queries.copies import backup_index, backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.known_backups import describe_absence, describe_missing_backup
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.protections import (
     effective_protections,
@@ -171,7 +171,8 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
             if context.model.checks.lost_backup
             else context
         )
-    problem = BROKEN_BACKUP_REASON if expected_name in catalogue.broken else MISSING_AT_TARGET
+    is_broken = expected_name in catalogue.broken
+    problem = BROKEN_BACKUP_REASON if is_broken else describe_absence(context.model)
     return _report_fault(
         _update_checks(context, lost_backup=expected_name), Fault(f"{expected_name} {problem}")
     )

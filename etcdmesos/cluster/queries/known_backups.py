@@ -14,6 +14,7 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.protections import Protections
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
@@ -33,11 +34,17 @@ def describe_missing_backup(model: Model) -> str:
     # A rebuilt record does not know which backups to expect.
     if notes.backups_unknown and not newest_quorum_backup(model):
         return f"if this cluster had a backup, it {MISSING_AT_TARGET}"
-    return (
-        f"{notes.newest_backup} {MISSING_AT_TARGET}"
-        if catalogue.is_missing(notes.newest_backup)
-        else ""
-    )
+    is_missing = catalogue.is_missing(notes.newest_backup)
+    return f"{notes.newest_backup} {describe_absence(model)}" if is_missing else ""
+
+
+def describe_absence(model: Model) -> str:
+    """Return the likely reason why the target lacks a known backup, to follow the backup's name."""
+    saved, own = model.record.protections, Protections.of(model.settings)
+    if not saved.target or (saved.target, saved.s3_endpoint) == (own.target, own.s3_endpoint):
+        return MISSING_AT_TARGET
+    previous = f"{saved.target} at {saved.s3_endpoint}" if saved.s3_endpoint else saved.target
+    return f"is not at the backup target, which has changed from {previous}"
 
 
 def has_no_backup(model: Model) -> bool:
