@@ -86,6 +86,11 @@ class BackupSetup:
             return [f"{file} only decrypts: set -{PUBLIC_KEY} to encrypt new backups"]
         return [f"{file} cannot decrypt new backups: it has no key for any -{PUBLIC_KEY}"]
 
+    def lacks_key_for(self, public_keys: Sequence[str]) -> bool:
+        """Return whether there are private keys, but none for a backup with these `public_keys`."""
+        private = self.private_keys.read()
+        return bool(private and public_keys) and not _has_matching_key(private, public_keys)
+
 
 def _public_keys(config: SchedulerConfig) -> tuple[str, ...]:
     keys = []

@@ -19,14 +19,17 @@ from etcdmesos.adapters.etcd.grpc_tls import IP_CONSTRAINTS
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import MasterReader, Unreadable
+from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.stores.traces import ClusterTraces, notes_in_state_folder
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
+from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cluster.configuration import after_takeover
 from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.observe.store import settings_error
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
     earlier_cluster_blocker,
@@ -52,13 +55,15 @@ from etcdmesos.config.applied_settings import in_effect
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.master import MasterAccess, zookeeper_url
+from etcdmesos.config.programs import find_etcd
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
-from etcdmesos.config.scheduler_setup import SchedulerSetup, settings_without_files
+from etcdmesos.config.scheduler_setup import SchedulerSetup, read_etcd_user, settings_without_files
 from etcdmesos.config.scheduler_warnings import ignored_setting_warnings, warnings
 from etcdmesos.config.target import target_access
-from etcdmesos.deployment import machine_checks, systemd
+from etcdmesos.deployment import cluster_checks, machine_checks, systemd
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
+from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import collect_warnings, get_logger
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.possible_offers import MasterPolicy
@@ -66,7 +71,7 @@ from etcdmesos.units import iso
 
 log = get_logger(__name__)
 
-_REMOTE_CHECKS = ("master", "record", "agents", "backups", "cluster")
+_REMOTE_CHECKS = ("master", "record", "agents", "backups", "cluster", "members")
 _CHECKS_OF_APPLIED_SETTINGS = ("settings", "etcd", "disks")
 _FIX_SETTING = "correct the setting"
 _FIX_FILE = "correct the file, and make it readable for the scheduler's user"
@@ -84,6 +89,7 @@ _REMEDIES = {
     "ports": "check -address, -admin-port and -artifact-port",
     "backups": "check -backup-url, its credentials and keys, and that this user can write there",
     "cluster": _FIX_SETTING,
+    "members": "check that this machine can reach the members",
 }
 
 
@@ -145,9 +151,7 @@ class _Preflight:
         self._record: Record | None = None
         self._notes: HistoryStore | None = None
         """The notes about earlier clusters that are stored beside the record."""
-        self._uninstalled_origins: frozenset[str] = frozenset()
-        self._earlier_cluster_backups: list[str] = []
-        """The newest backup of each cluster of this name that was never uninstalled."""
+        self._catalogue_reader: CatalogueReader | None = None
 
     def checks(self, folder: Path) -> list[Check]:
         """Return all checks with their dependencies.  `folder` has the cluster's config files."""
@@ -161,6 +165,7 @@ class _Preflight:
 
         # With invalid disk sizes, the agents' capacity cannot be judged.
         sizes = ("disks",) if self._size_error else ()
+        member_needs = ("secrets", "certificates", "etcd", "master", "record")
         return [
             check("settings", self._check_settings),
             check("secrets", lambda: machine_checks.check_secrets(self._config)),
@@ -175,6 +180,7 @@ class _Preflight:
             check("ports", self._check_ports, "credentials", after="certificates"),
             check("backups", self._check_backups),
             check("cluster", lambda: self._check_cluster(folder), "master", "record", "backups"),
+            check("members", self._check_members, *member_needs),
         ]
 
     def _config_in_effect(self) -> SchedulerConfig:
@@ -322,20 +328,16 @@ class _Preflight:
         if backups.public_keys and not config.backup_private_key_file:
             log.warning("drills and restores cannot decrypt backups: set -backup-private-key-file")
         try_writing(access, name)
-        catalogue = CatalogueReader(backups.open_target(), name, CatalogueCache()).read(self._now)
-        # `_check_cluster` needs the newest backup of each earlier cluster that may still run.
-        self._earlier_cluster_backups = [
-            timeline.backups[0].name for timeline in open_timelines(catalogue, config.framework)
-        ]
-        self._uninstalled_origins = frozenset(catalogue.uninstalled)
+        self._catalogue_reader = CatalogueReader(backups.open_target(), name, CatalogueCache())
+        self._catalogue_reader.read(self._now)
         encrypted = "encrypted" if backups.public_keys else "not encrypted"
         return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
 
     def _check_cluster(self, folder: Path) -> str:
         """Describe how the scheduler would start: with an existing cluster, or with a new one.
 
-        Raises Problem if another framework of this name has tasks, or if the record or an earlier
-        cluster's traces forbid an empty cluster.
+        Raises Problem if the config does not fit the existing cluster, if another framework of this
+        name has tasks, or if the record or an earlier cluster's traces forbid an empty cluster.
         """
         config = self._config
         setup = SchedulerSetup(
@@ -349,17 +351,21 @@ class _Preflight:
             backups=self._backups,
         )
         model = self._model(setup.settings(settings_without_files(config).artifacts))
-        if reason := weaker_protections_warning(model):
-            log.warning(reason)
-        if warning := overridden_flags_warning(model):
-            log.warning(warning)
-        if reason := overridden_safer_warning(model):
-            log.warning(reason)
+        if error := settings_error(model.record, model.settings):
+            raise Problem(error)
+        # List the backups after the record was read, which may name one that was just taken.
+        catalogue = self._catalogue_reader.read(self._now) if self._catalogue_reader else None
+        model = evolve(model, backups=evolve(model.backups, catalogue=catalogue))
+        for rule in weaker_protections_warning, overridden_flags_warning, overridden_safer_warning:
+            if warning := rule(model):
+                log.warning(warning)
         if self._state.may_hide_volumes:
             hidden = "cannot tell which volumes and room agents have, as Mesos hides reservations"
             log.warning("%s: the principal needs the ACL view_roles for -mesos-role", hidden)
         if not is_new(model.record):
             self._warn_about_resize(model.record.target_size)
+            cluster_checks.compare_with_mesos(model, self._state)
+            cluster_checks.compare_with_backups(model, self._backups)
             return f"{config.cluster_name} exists, and this scheduler would use its record"
         if config.rebuild_record:
             return "this scheduler would rebuild the record"
@@ -373,8 +379,16 @@ class _Preflight:
         model = self._with_notes(model, folder)
         if blocker := earlier_cluster_blocker(model) or unknown_owner_blocker(model):
             raise Problem(str(blocker))
-        self._warn_about_earlier_backups()
+        if catalogue is not None:
+            self._warn_about_earlier_backups(catalogue)
         return f"{config.cluster_name} is new, and would start empty"
+
+    def _check_members(self) -> str:
+        settings = settings_without_files(self._config)
+        version = format_version(etcd_version(find_etcd(self._config.etcd_bin)))
+        settings = evolve(settings, artifacts=evolve(settings.artifacts, etcd_version=version))
+        user, identity = read_etcd_user(self._config), self._certificates.tls_identity
+        return cluster_checks.check_members(self._model(settings), user, identity)
 
     def _with_notes(self, model: Model, folder: Path) -> Model:
         """Add the notes on which earlier clusters have served or ended, without changing them."""
@@ -385,11 +399,9 @@ class _Preflight:
         local_notes = notes_in_state_folder(state_folder, config.framework)
         if (notes := self._notes or local_notes) is None:
             return model
-        view = evolve(
-            model.endings,
-            served_origins=ClusterTraces(notes, local_notes if self._notes else None).peek(),
-            ended_origins=endings.ended_origins(notes) | self._uninstalled_origins,
-        )
+        served = ClusterTraces(notes, local_notes if self._notes else None).peek()
+        ended = endings.ended_origins(notes)
+        view = evolve(model.endings, served_origins=served, ended_origins=ended)
         return evolve(model, endings=view)
 
     def _warn_about_resize(self, new_size: int) -> None:
@@ -401,13 +413,16 @@ class _Preflight:
             )
             log.warning(warning)
 
-    def _warn_about_earlier_backups(self) -> None:
+    def _warn_about_earlier_backups(self, catalogue: Catalogue) -> None:
         """Warn about backups of an earlier cluster, unless -start-empty names them.
 
         They are not an error: the scheduler may know that the cluster was uninstalled, even if the
         backup target does not show that.
         """
-        confirmed = self._config.start_empty
-        backups = ",".join(name for name in self._earlier_cluster_backups if name not in confirmed)
-        if backups:
+        config = self._config
+        newest = (line.backups[0].name for line in open_timelines(catalogue, config.framework))
+        if backups := ",".join(name for name in newest if name not in config.start_empty):
             log.warning(Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=backups, flag=""))
+        for timeline in open_timelines(catalogue, owner=""):
+            if not timeline.may_belong_to(config.framework):
+                log.warning("the backups are of %s: check -framework-name", timeline.summary())

@@ -50,6 +50,7 @@ class ListedFramework:
     webui_url: str = ""
     user: str = ""
     """The default account for the framework's tasks."""
+    principal: str = ""
     uses_agents: bool = False
     """Whether the framework uses any resources.  This shows that it has tasks even if ACLs hide
     them."""
@@ -114,7 +115,7 @@ DEACTIVATION = "deactivation"
 """An operator has drained or deactivated the agent."""
 GPUS = "GPUs"
 """By default, masters keep agents with GPUs for the frameworks that use them."""
-_FRAMEWORK_FIELDS = frozenset({"id", "name", "active", "connected", "webui_url", "user"})
+_FRAMEWORK_FIELDS = ("id", "name", "active", "connected", "webui_url", "user", "principal")
 _CURRENT_TASK_KEYS = ("tasks", "unreachable_tasks")
 _COMPLETED_TASKS_KEY = "completed_tasks"
 _USED_RESOURCES_KEY = "used_resources"
@@ -164,6 +165,7 @@ class _FrameworkBuilder:
             connected=bool(scalars.get("connected", scalars.get("active"))),
             webui_url=str(scalars.get("webui_url", "")),
             user=str(scalars.get("user", "")),
+            principal=str(scalars.get("principal", "")),
             uses_agents=self.uses_agents,
             tasks=tuple(self.current),
             completed=tuple(self.completed),

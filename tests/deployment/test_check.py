@@ -23,7 +23,9 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
-from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.cluster.state.protections import Protections
+from etcdmesos.cluster.state.record import Member, Origin, Purpose, Record, RecordedTask, Role, Step
+from etcdmesos.cluster.state.target_notes import with_backup_notes
 from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, make_certificate
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import (
@@ -196,7 +198,7 @@ def test_the_command_exits_although_every_server_is_silent(config):
     assert result.returncode == 1
     assert result.stderr == "etcd-mesos-ctl: these checks failed: master, record, backups\n"
     assert "Remedy: check -backup-url" in lines["backups"]
-    assert checks_with("skipped", lines) == ["agents", "cluster"]
+    assert checks_with("skipped", lines) == ["agents", "cluster", "members"]
 
 
 def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(config, zookeeper):
@@ -263,6 +265,66 @@ def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zo
     grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))
     ZooKeeperStore(*zookeeper, "etcd-shop").save(grown)
     assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
+
+
+def test_the_check_compares_the_settings_with_the_stored_cluster(config, zookeeper):
+    """The cluster has one dead member with TLS, and with a volume of the role "former"."""
+    task = RecordedTask(
+        id="etcd-1-1",
+        purpose=Purpose.SERVER,
+        agent_id="a",
+        executor_id="e",
+        final_state="TASK_FAILED",
+        launch_config={"role": "former"},
+    )
+    member = Member(
+        name="etcd-1",
+        generation=1,
+        role=Role.VOTER,
+        step=Step.VOTER,
+        host="127.0.0.1",
+        peer_port=1,
+        client_port=2,
+        agent_id="a",
+        hostname="a",
+        scheme="https",
+        volume_size=1024,
+        etcd_version="3.4.23",
+        tasks=(task,),
+    )
+    record = evolve(RECORD, served=True, framework_id="elsewhere", members=(member,))
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(record)
+    lines = check(config)
+    assert checks_with("FAILED", lines) == []  # etcd 3.5 may join
+    assert "start the scheduler with -mesos-role=former" in lines["cluster"]
+    assert "Mesos lacks the record's framework" in lines["cluster"]
+    renamed = check(config, "-cluster-name=other", "-framework-name=etcd-shop")
+    assert "belongs to cluster shop" in renamed["cluster"]
+    without_ca = check(config, "-ca-cert-file=", "-ca-key-file=", "-admin-tls=false")
+    assert "the existing members use TLS" in without_ca["cluster"]
+
+
+def test_the_check_looks_for_the_newest_known_backup_and_its_key(config, tmp_path, zookeeper):
+    """The folder is empty at first.  Then it has the backup, for another key than that of init."""
+    target, name = f"file://{tmp_path}/backups", f"20261229T041101Z-{origin_of('own')}-g1-e1"
+    record = evolve(RECORD, served=True, framework_id="own", protections=Protections(target=target))
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(with_backup_notes(record, newest_backup=name))
+    lines = check(config)
+    assert checks_with("FAILED", lines) == ["cluster"]
+    assert f"{name} is missing at the backup target" in lines["cluster"]
+
+    lines = check(config, f"-backup-url=file://{tmp_path}/new")
+    assert checks_with("FAILED", lines) == []
+    assert f"which has changed from {target}" in lines["cluster"]
+
+    stored = PROJECT / "tests/released/repository-8a2d5d6/shop/20261229T041101Z-4a93ba9e-g1-e1.db"
+    manifest = stored.with_suffix(".json").read_text().replace(stored.stem, name)
+    (tmp_path / "backups/shop").mkdir(parents=True, exist_ok=True)
+    (tmp_path / f"backups/shop/{name}.json").write_text(manifest)
+    shutil.copy(stored, tmp_path / f"backups/shop/{name}.db")
+    lines = check(config)
+    assert checks_with("FAILED", lines) == []
+    assert f"cannot decrypt {name}" in lines["cluster"]
 
 
 def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(config, zookeeper):

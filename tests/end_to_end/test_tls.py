@@ -10,12 +10,13 @@ import pytest
 
 from etcdmesos import discovery
 from tests.adapters.etcd.peers import post
+from tests.deployment.commands import check, checks_with
 from tests.end_to_end.clusters import RealCluster, local_cluster
 from tests.end_to_end.commands import run
-from tests.end_to_end.credentials import CHEAP_LOGINS, user_flag
+from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.schedulers import VERSION
-from tests.end_to_end.stand import until, version_status
+from tests.end_to_end.stand import BIN, until, version_status
 from tests.support.real_etcd import binary, etcdctl
 
 PASSWORD = "secret"
@@ -134,6 +135,54 @@ def _assert_tcp_front_serves_all_clients(cluster) -> None:
 def test_backing_up_a_tls_cluster_succeeds(cluster) -> None:
     """The executor takes the snapshot with its member's certificate."""
     assert "is complete" in cluster.ctl("backup", "now", "-wait")
+
+
+def test_check_compares_the_settings_with_the_running_cluster(cluster, tmp_path) -> None:
+    """A change that the manual describes is a warning, and any other mismatch fails."""
+    cluster.back_up()
+    own = (
+        *(
+            f"-master={cluster.stand.master}",
+            "-cluster-name=default",
+            f"-etcd-bin={binary(VERSION)}",
+        ),
+        *(f"-zk-framework-persist=file://{cluster.folder}/run/record", user_flag(tmp_path)),
+        *(f"-backup-url=file://{cluster.folder}/backups", "-admin-port=0", "-artifact-port=0"),
+        *(f"-executor-bin={BIN}/etcd-mesos-executor", *cluster.tls.scheduler_flags),
+        "-backup-interval=10h",
+    )
+
+    def report(*changed: str) -> dict[str, str]:
+        return check(*{flag.partition("=")[0]: flag for flag in (*own, *changed)}.values())
+
+    lines = report()
+    assert lines["members"].endswith("members that accept this scheduler: 3")
+    assert lines["cluster"].startswith("ok")
+
+    other_ca = Certificates.create(tmp_path / "other").scheduler_flags
+    lines = report(*other_ca, "-mesos-authentication-principal=other")
+    assert checks_with("FAILED", lines) == []
+    assert "check -ca-cert-file and -ca-key-file" in lines["members"]
+    assert "Mesos refuses a change of principal" in lines["cluster"]
+
+    # A rotation starts with both CAs.  The new key works only after the first rollout.
+    both = tmp_path / "both.crt"
+    both.write_text(
+        "".join((ca / "ca.crt").read_text() for ca in (cluster.tls.folder, tmp_path / "other"))
+    )
+    assert report(f"-ca-cert-file={both}")["members"].startswith("ok")
+    assert "skip no step" in report(f"-ca-cert-file={both}", other_ca[1])["members"]
+
+    (tmp_path / "wrong").mkdir()
+    lines = report(user_flag(tmp_path / "wrong", "root:wrong"))
+    assert checks_with("FAILED", lines) == ["members"]
+    assert "invalid user ID or password" in lines["members"]
+
+    lines = report(f"-etcd-bin={binary('3.4.23')}")
+    assert checks_with("FAILED", lines) == ["members"]
+    assert "too old for a cluster of version 3.5" in lines["members"]
+
+    assert "check -framework-name" in report("-framework-name=other")["cluster"]
 
 
 def test_member_hash_comparison_and_backup_verification_work_over_tls(cluster) -> None:

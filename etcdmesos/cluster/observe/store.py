@@ -58,7 +58,7 @@ def handle_record_loaded(context: Context) -> Context:
         target_size=settings.cluster_size,
         auto_compaction=AUTO_COMPACTION,
     )
-    if error := _settings_error(record, settings):
+    if error := settings_error(record, settings):
         return context.emit(c.Exit(status=2, reason=error))
     if not leadership.held:
         standby_link = StoreLink(next_load_at=context.now + settings.standby_look)
@@ -157,7 +157,7 @@ def _correct_for_clock_skew(pause: Pause, unix_now: float) -> Pause:
     return evolve(pause, since=pause.since - skew, until=until)
 
 
-def _settings_error(record: Record, settings: Settings) -> str:
+def settings_error(record: Record, settings: Settings) -> str:
     """Return an error message if this scheduler's flags do not fit the stored record, or ""."""
     if record.cluster_name != settings.cluster_name:
         return (
