@@ -5,10 +5,12 @@ from __future__ import annotations
 import base64
 import os
 import shlex
+from itertools import takewhile
 from typing import Any
 
 from etcdmesos import flags as f
 from etcdmesos.adapters import moments
+from etcdmesos.adapters.etcd_files.database import decode_entry
 from etcdmesos.backups.browsing import Gap, LogStart, Period
 from etcdmesos.backups.keys import key_text
 from etcdmesos.cli.logs import BOLD, YELLOW
@@ -25,6 +27,7 @@ from .output import Line, Output, Values
 
 FLAGS = (
     f.Flag("prefix", f.text, "", "only changes to keys with this prefix"),
+    f.Flag("key", f.text, None, "only changes to this key", once=True, takes="KEY"),
     f.Flag("since", moments.parse_range_bound, None,
            f"start of the period: 1h, a date, {moments.FORMS}", takes="MOMENT"),
     f.Flag("until", moments.parse_range_bound, None, "end of the period, written like -since",
@@ -41,16 +44,21 @@ def changes(client: Client, values: Values, output: Output) -> None:
     """Print the changes in the chosen period, oldest first.  Raises EtcdMesosError."""
     if values["limit"] < 0:
         raise BadUsage("-limit must not be negative")
+    key = values["key"]
+    if key is not None and (values["prefix"] or not key):
+        raise BadUsage("-key must name a key, and cannot be used with -prefix")
     period = _period(client, values)
     history = open_history(
         client.connection, target.repository_config(RepositoryConfig, client, values), period
     )
     count = 0
     last_change = None
-    for item in history.changes(os.fsencode(values["prefix"])):
+    for item in history.changes(os.fsencode(key or values["prefix"])):
         if not isinstance(item, Change):
             body, text = _describe_gap(item) if isinstance(item, Gap) else _describe_log_start(item)
             output.show_stream_item(body, [Line(text, YELLOW)])
+        elif key and item.entry.key != os.fsencode(key):
+            continue
         elif 0 < values["limit"] <= count:
             output.note(f"stopped at -limit={values['limit']}: there are more changes")
             break
@@ -141,8 +149,7 @@ def _restore_hint(history: History, change: Change, values: Values) -> str:
     """Return a hint with the command that previews a restore to just before `change`."""
     backup_name, before = history.restore_point_before(change)
     source = [backup_name] if backup_name else []
-    scope_flag = f"-prefix={values['prefix']}" if values["prefix"] else "-over-living"
-    flags = [f"-at={before}", scope_flag, "-dry-run"]
+    flags = [f"-at={before}", _smallest_scope(change, values), "-dry-run"]
     for name in ("config", "admin", "cluster-name", "framework-name"):
         if values.on_command_line(name):  # without it, the command could restore another cluster
             flags.append(f"-{name}={without_logins(values.settings[name].text)}")
@@ -151,3 +158,14 @@ def _restore_hint(history: History, change: Change, values: Values) -> str:
         "to restore to just before a change, use its revision minus 1; for the last change listed: "
         + command
     )
+
+
+def _smallest_scope(change: Change, values: Values) -> str:
+    """Return the flag that restores the chosen keys, or else those of the revision of `change`."""
+    if values["key"] or values["prefix"]:
+        return f"-key={values['key']}" if values["key"] else f"-prefix={values['prefix']}"
+    keys = [os.fsdecode(decode_entry(stored).key) for _, stored in change.revision.changes]
+    shared = "".join(takewhile(str.isprintable, os.path.commonprefix(keys)))  # noqa: RUF071
+    if keys == [shared]:
+        return f"-key={shared}"
+    return f"-prefix={shared}" if shared else "-over-living"

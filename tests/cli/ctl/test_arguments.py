@@ -94,7 +94,7 @@ QUERIES = {
 
 HANDLED_BY_CTL = {
     "backup": "NAME -at -backup -to -restore -etcd-bin -etcdctl-bin -etcdutl-bin",
-    "changes": "-prefix -since -until -values -limit",
+    "changes": "-prefix -key -since -until -values -limit",
     "close": "-retry-for",
     "clusters": "DIR -machine -master -mesos-authentication-principal "
     "-mesos-authentication-secret-file -mesos-ca-file -mesos-cert-file -mesos-key-file",

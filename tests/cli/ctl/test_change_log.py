@@ -505,6 +505,10 @@ def test_the_changes_command_filters_by_key_prefix_revision_time_and_limit(run):
     revision 11 deletes them all, with one change for each key.
     """
     assert revisions_in(listed_changes(run, "-prefix=/config")) == ["start", 9, 12]
+    assert revisions_in(listed_changes(run, "-key=/config")) == ["start", 9, 12]
+    assert revisions_in(listed_changes(run, "-key=/conf")) == ["start"]
+    with pytest.raises(BadUsage, match="cannot be used with -prefix"):
+        run("changes", "-key=/config", "-prefix=/")
     assert revisions_in(listed_changes(run, "-prefix=/orders/", "-since=8", "-until=10")) == [8, 10]
     assert revisions_in(
         listed_changes(run, f"-since={iso_time_of(5)}", f"-until={iso_time_of(6.1)}")
@@ -559,6 +563,19 @@ def test_the_changes_command_suggests_a_restore_to_just_before_the_last_listed_c
     *_, hint = output.partition("etcd-mesos-ctl restore ")
     words = [word for word in shlex.split(hint) if word not in ("-prefix=/orders/", "-dry-run")]
     assert fetch(*words) == (last - 1, first.states[last - 1])
+
+
+@pytest.mark.parametrize(
+    ("flag", "scope"),
+    [
+        ("-until=9", "-key=/config"),
+        ("-until=11", "-prefix=/orders/"),
+        ("-key=/orders/3", "-key=/orders/3"),
+    ],
+)
+def test_the_suggested_restore_covers_only_the_keys_of_the_last_listed_change(run, flag, scope):
+    """Revision 9 writes /config, and revision 11 deletes all keys below /orders/."""
+    assert f" {scope} -dry-run" in run("changes", flag)
 
 
 def test_reading_an_encrypted_change_log_needs_the_private_key(run, fetch, first, tmp_path):
