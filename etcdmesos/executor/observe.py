@@ -102,6 +102,8 @@ def handle_disconnected(context: Context) -> Context:
     link = context.model.link
     reason = event.reason
     pause = subscribe_retry_delay(context.model.settings, link.failed_attempts + 1)
+    # The scheduler takes "not subscribed" in stderr as a sign of wrong TLS settings.
+    state = "lost the agent" if link.ever_subscribed else "not subscribed"
     return context.with_link(
         subscribed=False,
         reason=reason,
@@ -109,7 +111,7 @@ def handle_disconnected(context: Context) -> Context:
         down_since=context.now if link.subscribed else link.down_since,
         failed_attempts=link.failed_attempts + 1,
         retry_at=context.now + pause,
-    ).update(log_message=f"not subscribed: {reason}" if reason != link.reason else "")
+    ).update(log_message=f"{state}: {reason}" if reason != link.reason else "")
 
 
 def handle_update_acknowledged(context: Context) -> Context:

@@ -224,8 +224,8 @@ _REMEDIES = {
     r"file descriptor limit|[Tt]oo many open files": (
         "members inherit the agent's open file limit: raise LimitNOFILE in its service"
     ),
-    # Logged by an executor that never reached its agent.
-    r"stderr ends with:.* not subscribed: ": (
+    # Logged by an executor that never reached its agent.  A stopped agent is not a TLS problem.
+    r"stderr ends with:(?!.*(connection refused|ended the event stream)).* not subscribed: ": (
         "the agent's --executor_environment_variables must tell executors whether it uses TLS "
         "and which CA to trust: LIBPROCESS_SSL_ENABLED, LIBPROCESS_SSL_CA_FILE"
     ),

@@ -71,6 +71,16 @@ def test_status_shows_why_a_members_previous_task_failed_while_the_next_one_star
     assert cause in status_line(stage)
 
 
+@pytest.mark.parametrize(
+    "reason",
+    ["the agent at a ended the event stream", "could not connect to a: connection refused"],
+)
+def test_a_stopped_agent_is_not_blamed_on_tls(reason: str) -> None:
+    stage = cluster_after_failure(last_words=f"its stderr ends with: not subscribed: {reason}")
+    assert reason in status_line(stage)
+    assert "LIBPROCESS_SSL" not in status_line(stage)
+
+
 def test_the_cause_of_a_failed_bootstrap_is_shown_during_the_next_one() -> None:
     """All members fail with the same error, and the next attempt launches etcd-4 to etcd-6."""
     stage = launched_cluster()

@@ -163,8 +163,13 @@ def etcd_status_or_none(daemon: ExecutorProcess) -> object:
         return None
 
 
-def test_without_checkpointing_the_executor_exits_with_its_agent(daemon: ExecutorProcess) -> None:
-    """MESOS_CHECKPOINT=0 means false, although the string is not empty."""
+def test_without_checkpointing_the_executor_exits_with_its_agent(
+    daemon: ExecutorProcess, tmp_path: Path
+) -> None:
+    """MESOS_CHECKPOINT=0 means false, although the string is not empty.
+
+    Its log must not have the words for which the scheduler advises other TLS settings.
+    """
     daemon.start(MESOS_CHECKPOINT="0")
     daemon.agent.next_subscription()
     daemon.agent.launch(TASK, daemon.spec.to_json())
@@ -172,6 +177,7 @@ def test_without_checkpointing_the_executor_exits_with_its_agent(daemon: Executo
     daemon.agent.stop()
     assert daemon.exit_status() == 0
     assert process_exited(pid)
+    assert "not subscribed" not in (tmp_path / "stderr").read_text()
 
 
 def test_a_busy_port_fails_the_task(daemon: ExecutorProcess) -> None:
