@@ -22,7 +22,7 @@ from etcdmesos.units import iso
 RENEW_ADVICE = "renew it with etcd-mesos-ctl client-cert"
 _COPY_CA_ADVICE = "copy the cluster's current CA certificate from a scheduler's machine"
 _COPY_AGAIN_ADVICE = "copy the TLS files again, and make them readable for the proxy's user"
-_UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
+UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
 _REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
 _CONNECTION_CLOSED = re.compile(
     r"TLS: connection closed|connection was cut|connection reset|broken pipe"
@@ -73,7 +73,7 @@ class ClientFiles:
         Reading the files cannot show this: CA, certificate and key may all belong to another
         cluster, and members may trust more CAs than the CA file has.
         """
-        if _UNKNOWN_ISSUER.search(connection_errors):
+        if UNKNOWN_ISSUER.search(connection_errors):
             return f"{self._ca_file}: is not the CA of this cluster; {_COPY_CA_ADVICE}"
         if not self.cert_file:
             return ""

@@ -131,6 +131,13 @@ def test_no_proxy_hosts_and_plain_http_urls_bypass_the_proxy(
     assert proxy.destinations == []
 
 
+@pytest.mark.usefixtures("quick_retries", "proxy")
+def test_the_error_for_a_private_ca_names_the_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SSL_CERT_FILE")
+    with pytest.raises(TargetFailed, match=r"is not trusted.*set SSL_CERT_FILE"):
+        target_of(access("s3://store/etcd", "key:secret", endpoint=f"https://{HOST}")).files()
+
+
 @pytest.mark.usefixtures("quick_retries")
 def test_a_proxy_refusal_is_reported_without_the_password(
     proxy: Proxy, monkeypatch: pytest.MonkeyPatch

@@ -34,6 +34,7 @@ from etcdmesos.adapters.backups.targets.refusals import (
     error_message,
     is_retryable,
 )
+from etcdmesos.adapters.certificates.client_files import UNKNOWN_ISSUER
 from etcdmesos.adapters.http.client import (
     BLOCK_BYTES,
     BadResponse,
@@ -54,6 +55,7 @@ PAUSES = (0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0)
 """Seconds before each retry, give or take a fifth."""
 RETRY_SECONDS = 10.0
 """No retry starts later than this after the first failure, so a timeout is retried only once."""
+_CA_ADVICE = " (install its CA on schedulers and agents, or set SSL_CERT_FILE, not AWS_CA_BUNDLE)"
 ALIVE_SECONDS = 10.0
 """An unreachable or silent server is retried only if it has answered this recently."""
 MAX_PAGES = 5000
@@ -118,7 +120,8 @@ def open_response(
             error_body = response.body(MAX_RESPONSE_BYTES)
     except RequestFailed as error:
         error_type = TargetBusy if _is_worth_retrying(error, server, began) else TargetFailed
-        raise error_type(f"{action}: {error}") from error
+        advice = _CA_ADVICE if UNKNOWN_ISSUER.search(str(error)) else ""
+        raise error_type(f"{action}: {error}{advice}") from error
     if on_refusal:
         on_refusal(response, error_body)
     raise _error_for_status(action, response, explain(error_body))
