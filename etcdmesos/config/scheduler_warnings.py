@@ -32,7 +32,7 @@ def cluster_warnings(config: SchedulerConfig) -> list[str]:
         *_even_size_warnings(config.cluster_size),
         *_raised_value_warnings(config),
         *etcd_options(config).quota.warnings(),
-        *_keepalive_warnings(config),
+        *_etcd_option_warnings(config),
     ]
 
 
@@ -80,9 +80,11 @@ def _raised_value_warnings(config: SchedulerConfig) -> Iterator[str]:
         )
 
 
-def _keepalive_warnings(config: SchedulerConfig) -> Iterator[str]:
-    """Yield a warning if etcd would disconnect the scheduler for its pings."""
+def _etcd_option_warnings(config: SchedulerConfig) -> Iterator[str]:
+    """Yield a warning if etcd could lose writes, or would disconnect the scheduler for pinging."""
     options = dict(argument.split("=", 1) for argument in etcd_options(config).arguments)
+    if options.get("--unsafe-no-fsync", "").lower() in ("1", "t", "true"):
+        yield "-etcd-option=unsafe-no-fsync loses acknowledged writes in a power cut: remove it"
     value = options.get("--grpc-keepalive-min-time", "")
     with suppress(ValueError):  # it is not set, or etcd itself rejects it
         seconds = units.seconds(value)

@@ -209,6 +209,13 @@ def test_a_keepalive_limit_that_forbids_the_schedulers_pings_gives_a_warning(val
     assert warnings(parse(*arguments, f"{option}=9s")) == []
 
 
+def test_disabling_fsync_gives_a_warning() -> None:
+    record, option = "-zk-framework-persist=file:///x", "-etcd-option=unsafe-no-fsync"
+    (line,) = warnings(parse(record, f"{option}=true"))
+    assert "loses acknowledged writes" in line
+    assert warnings(parse(record, f"{option}=false")) == []
+
+
 def test_the_reseed_timeout_is_raised_for_a_long_election_timeout() -> None:
     """A slow election must not be mistaken for a loss of quorum.
 
