@@ -135,6 +135,8 @@ def _load_entries() -> Iterator[Entry]:
     yield from (Entry("in the status", name, meaning) for name, meaning in advice.figures.items())
     yield from (Entry("event", name, meaning) for name, meaning in advice.events.items())
     yield from (Entry("event", name, meaning) for name, meaning in chart.events.items())
+    steps = tuple(section("guide/operating.md#upgrade"))
+    yield Entry("procedure", "upgrade", "a change to a newer etcd or etcd-mesos", steps=steps)
     yield from _alerts()
 
 

@@ -342,7 +342,8 @@ class Code(enum.Enum):
         "member update"
     )
     OUTSIDERS_SECURE = (
-        "the external members use TLS: set -ca-cert-file and -ca-key-file to their CA"
+        "the external members use TLS: set -ca-cert-file and -ca-key-file to their CA; if they "
+        "use --peer-auto-tls, they have no CA, so migrate with a snapshot instead"
     )
     OUTSIDERS_OPTION = (
         "the external members use {option}={theirs}, but new members would use {given}: set "
@@ -351,7 +352,8 @@ class Code(enum.Enum):
     OUTSIDER_REFUSES_PEERS = (
         "a TLS handshake with {member} using a new member's certificate failed ({said}): put both "
         "CAs in -ca-cert-file and in the member's --peer-trusted-ca-file, and run it without "
-        "--peer-cert-allowed-cn and --peer-cert-allowed-hostname"
+        "--peer-cert-allowed-cn and --peer-cert-allowed-hostname; if it uses --peer-auto-tls, it "
+        "has no CA, so migrate with a snapshot instead"
     )
     ADOPTION_STOPPED = (
         "the adoption has stopped, because {failures} new members in a row failed to join[ "

@@ -17,7 +17,9 @@ from etcdmesos.statemachine.context import event_of
 def resize_blocker(size: int) -> Reason | None:
     """Return why a cluster cannot have `size` members, or None."""
     if not 1 <= size <= MAX_CLUSTER_SIZE:
-        return refusal(f"a cluster must have 1 to {MAX_CLUSTER_SIZE} members, not {size}")
+        section = "guide/operating.md#stop-a-cluster-for-a-time"
+        advice = f": to stop it, see etcd-mesos-ctl explain {section}" if size == 0 else ""
+        return refusal(f"a cluster must have 1 to {MAX_CLUSTER_SIZE} members, not {size}{advice}")
     return None
 
 

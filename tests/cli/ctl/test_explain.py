@@ -46,6 +46,12 @@ def test_a_term_with_two_meanings_shows_both(capsys):
     ]
 
 
+def test_explain_upgrade_leads_to_both_procedures(capsys):
+    text = explain(capsys, "upgrade")
+    assert "reference/etcd.md#upgrade-etcd" in text
+    assert "reference/upgrading.md" in text
+
+
 def test_a_misspelt_term_gets_a_suggestion():
     with pytest.raises(BadUsage, match=r"'nospaec' is not a term of .*: did you mean nospace .*\?"):
         ctl.run(["explain", "nospaec"], {})
