@@ -24,8 +24,7 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     with infrastructure.without_majority(bed["zk1"], bed["mesos1"]):
         infrastructure.wait_for_mesos(bed)
         before_reseed = ledger.acknowledged().keys()
-        dry_run = f"declare-dead -dry-run {former}"
-        wait_for(lambda: cluster.ctl(dry_run, on=node), "Mesos has noticed the loss")
+        cluster.wait_until_mesos_has_lost(former)
         names = {"etcd-1 etcd-2": former}
         follow(bed, "guide/runbooks.md#members-that-mesos-has-lost-sight-of", names)
         wait_for(lambda: cluster.ctl(f"reseed -member={seed}", on=node), "a reseed starts")

@@ -5,6 +5,7 @@ import time
 from pathlib import Path
 
 from tests.hosts import prometheus
+from tests.hosts.layout import Role
 from tests.hosts.ledger import PREFIX, UNLOGGED_SECONDS, call_etcd, encode
 from tests.hosts.procedure import follow, following
 from tests.hosts.shell import wait_for
@@ -45,20 +46,26 @@ def test_the_whole_cluster_is_restored_to_a_moment(cluster, bed):
         cluster.wait_until_healthy()
 
 
-def test_a_majority_is_lost(cluster, bed):
-    _survivor, *lost = cluster.serving_members().items()
-    names, agents = zip(*lost, strict=True)
-    bed.power_off(list(agents))
+def test_a_majority_is_lost_with_writes_that_only_it_has(cluster, bed):
+    members = cluster.serving_members()
+    follower = next(name for name, agent in members.items() if agent is not cluster.etcd_leader())
+    cut_off = [members.pop(follower), *bed.with_role(Role.SCHEDULER)]
+    agents = list(members.values())
+    bed.cut(agents, cut_off)
+    cluster.ledger.wait_for_writes()
+    bed.power_off(agents)
+    bed.heal()
     prometheus.wait_for_alert(bed, "EtcdQuorumLost")
 
     follow(bed, "guide/runbooks.md#a-majority-is-lost")
     cluster.ledger.wait_for_writes()
     prometheus.wait_for_alert(bed, "EtcdDataMayBeMissing")
     assert "Data" in follow(bed, "guide/runbooks.md#etcddatamaybemissing")
+    assert cluster.ledger.missing()
 
-    bed.power_on(list(agents))
-    wait_for(lambda: cluster.ctl("lost-writes", on=bed["node1"]), "the former members are read")
-    own = {"order-": PREFIX, "etcd-1 etcd-2": " ".join(names)}
+    bed.power_on(agents)
+    wait_for(lambda: cluster.finding("lost_writes"), "the status reports the lost writes")
+    own = {"order-": PREFIX, "etcd-1 etcd-2": " ".join(members)}
     follow(bed, "guide/restoring.md#recover-lost-writes", own)
 
 
@@ -67,7 +74,7 @@ def test_all_members_are_dead(cluster, bed):
     bed.power_off(list(members.values()))
     lost_at = time.time()
     names = " ".join(members)
-    wait_for(lambda: cluster.ctl(f"declare-dead -dry-run {names}"), "Mesos has noticed the loss")
+    cluster.wait_until_mesos_has_lost(names)
 
     follow(bed, "guide/runbooks.md#all-members-are-dead", {"etcd-1 etcd-2 etcd-3": names})
 
