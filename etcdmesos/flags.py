@@ -15,6 +15,8 @@ from attrs import AttrsInstance, evolve, field, fields_dict, frozen
 from etcdmesos import units
 
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
+NONE = "none"
+"""How an empty setting is shown.  Every setting that can be shown so must also accept it."""
 
 Config = TypeVar("Config", bound=AttrsInstance)
 Value = TypeVar("Value")
@@ -219,18 +221,16 @@ def variable(name: str) -> str:
 
 
 def value_text(flag: Flag, value: object) -> str:
-    """Return a value of `flag` as an operator would write it, or "none" if it is empty."""
+    """Return a value of `flag` as an operator would write it, without rounding."""
     match value:
         case bool():
             return str(value).lower()
         case float() | int() if flag.kind is duration:
             return units.exact_duration(value)
         case float() | int():
-            return f"{value:.15g}MB" if flag.kind is mebibytes else f"{value:.15g}"
-        case tuple():
-            return " ".join(value) or "none"
+            return repr(value).removesuffix(".0") + ("MB" if flag.kind is mebibytes else "")
         case _:
-            return str(value) or "none"
+            return str(value) or NONE
 
 
 def missing_prerequisites(

@@ -42,7 +42,7 @@ def _by_name(units: Iterable[tuple[float, *tuple[str, ...]]]) -> dict[str, float
 
 SECONDS: Mapping[str, float] = _by_name((*_LONG_TIME_UNITS, *_TIME_UNITS))
 BYTES: Mapping[str, float] = _by_name(_SIZE_UNITS)
-_NUMBER_WITH_UNIT = re.compile(r"\s*([0-9]*\.?[0-9]+)\s*([A-Za-zµ]+)")
+_NUMBER_WITH_UNIT = re.compile(r"\s*([0-9]*\.?[0-9]+(?:e[-+][0-9]+)?)\s*([A-Za-zµ]+)")
 
 
 def seconds(text: str, default_unit: str = "s") -> float:
@@ -92,8 +92,9 @@ def duration(value: float) -> str:
 
 def exact_duration(value: float) -> str:
     """Format `value` seconds for use in a flag: like `duration`, but never rounded."""
-    short = duration(value)
-    return short if seconds(short) == value else f"{value:.15g}s"
+    # As floats, 700ms and 0.7s differ, so look for the unit in which the value was written.
+    texts = (duration(value), *(f"{value / SECONDS[u]:.15g}{u}" for u in ("s", "ms", "m", "h")))
+    return next((t for t in texts if _parse_quantity(t, SECONDS, "s") == value), f"{value!r}s")
 
 
 def counted(count: int, noun: str) -> str:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import difflib
 import math
+import re
+import shlex
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 import yaml
@@ -28,11 +31,22 @@ def parse_assignments(arguments: Iterable[str]) -> FlagValues:
             raise BadUsage(f"config set: {flag.name} has no value: write {flag.name}=VALUE")
         if flag.name in texts and not flag.repeatable:
             raise BadUsage(f"config set: {flag.name} is given twice: remove one of them")
-        texts.setdefault(flag.name, []).append(text.strip())
-    if texts.get("constraints") == [""]:
-        texts["constraints"] = []
+        texts.setdefault(flag.name, []).extend(_items(flag.name, text.strip()))
     settings = {name: Setting(name, tuple(values)) for name, values in texts.items()}
     return parse_settings(scheduler_flags.FLAGS, settings)
+
+
+def _items(name: str, text: str) -> list[str]:
+    """Split a value in the form in which `config show` prints a list.  Return any other whole."""
+    if name == "constraints" and text in ("", f.NONE):
+        return []
+    if name == ETCD_OPTION:
+        with suppress(ValueError):  # an unclosed quotation mark
+            words = shlex.split(text)
+            is_list = len(words) > 1 or text.startswith("'")
+            if is_list and all(re.match(r"[a-z0-9-]+=", word) for word in words):
+                return words
+    return [text]
 
 
 def parse_names(arguments: Iterable[str]) -> list[str]:
@@ -67,9 +81,7 @@ def file_entries(settings: Mapping[str, Any]) -> dict[str, Any]:
     entries = dict(settings)
     for name, value in settings.items():
         if (flag := CLUSTER_FLAGS.get(name)) and flag.kind in (f.duration, f.mebibytes):
-            text = f.value_text(flag, value)
-            # A plain number is exact in the rare case that the text is rounded.
-            entries[name] = text if flag.kind(text) == value else value
+            entries[name] = f.value_text(flag, value)
     return entries
 
 

@@ -20,8 +20,8 @@ from etcdmesos.cluster.state.cluster_config import (
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.options import option_name
-from etcdmesos.flags import Flag, flags_of
+from etcdmesos.etcd.options import compaction_option, option_name
+from etcdmesos.flags import NONE, Flag, flags_of
 
 MAX_BYTES = 8 * 1024
 """The limit of the settings as JSON.  The record repeats etcd's options for every task."""
@@ -52,13 +52,18 @@ def with_new_file(
 def with_values(
     own: SchedulerConfig, applied: ClusterConfig | None, values: Mapping[str, Any]
 ) -> SchedulerConfig:
-    """Return the settings in effect with `values`.  An etcd option replaces only its namesake."""
+    """Return the settings in effect with `values`.
+
+    An etcd option replaces only its namesake, and NONE removes the options before it.
+    """
     changes = _fields(values)
+    options = {option_name(option): option for option in (applied or own).etcd_option}
     if ETCD_OPTION in values:
-        new = {option_name(option): option for option in _options(changes["etcd_option"])}
-        old = (applied or own).etcd_option
-        kept = [new.get(option_name(option), option) for option in old]
-        changes["etcd_option"] = (*kept, *(option for option in new.values() if option not in kept))
+        for option in _options(changes["etcd_option"]):
+            options = {} if option == NONE else options | {option_name(option): option}
+        changes["etcd_option"] = tuple(options.values())
+    if changes.get("auto_compaction_retention") == "0" and compaction_option([*options.values()]):
+        changes["auto_compaction_retention"] = ""  # 0 is shown while an etcd option does the job
     return _within_limit(_edited(own, applied, changes))
 
 

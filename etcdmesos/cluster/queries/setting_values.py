@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import operator
+import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -12,8 +13,8 @@ from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.state import constraints
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, MAX_CLUSTER_SIZE, ClusterConfig
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.etcd.options import compaction_option
-from etcdmesos.flags import value_text
+from etcdmesos.etcd.options import compaction_option, option_name
+from etcdmesos.flags import NONE, value_text
 
 
 def values_in_effect(model: Model) -> dict[str, Any]:
@@ -45,8 +46,22 @@ def own_values(model: Model) -> dict[str, Any]:
 
 
 def as_texts(values: Mapping[str, Any]) -> dict[str, str]:
-    """Return `values` as an operator would write them."""
-    return {name: value_text(CLUSTER_FLAGS[name], value) for name, value in values.items()}
+    """Return `values` as `config set` reads them.  Only equal values get equal texts."""
+    return {
+        name: value_text(CLUSTER_FLAGS[name], _NORMAL_FORMS.get(name, lambda same: same)(value))
+        for name, value in values.items()
+    }
+
+
+_NORMAL_FORMS: Mapping[str, Callable[[Any], str]] = {
+    "constraints": constraints.to_text,
+    # Earlier releases stored the word for "no image" as the name of an image.
+    "container-image": lambda image: f"{image}:latest" if image == NONE else image,
+    # If an option is repeated, etcd uses its last value.
+    "etcd-option": lambda all_: shlex.join({option_name(o): o.lstrip("-") for o in all_}.values()),
+    "backup-keep": lambda text: str(Keep.parse(text)),
+}
+"""The one spelling of each setting that is stored as it was typed."""
 
 
 def settings_version(model: Model) -> str:

@@ -42,6 +42,11 @@ def _constraints(text: str) -> str:
     return text
 
 
+def _image(text: str) -> str:
+    """Validate the name of an image, and return it, or "" for no image."""
+    return "" if text == f.NONE else validate_image_name(text)
+
+
 def _retention(text: str) -> str:
     """Validate the value of -backup-keep, and return it unchanged."""
     Keep.parse(text)
@@ -72,9 +77,9 @@ class ClusterConfig:
         "which agents may run members, in Marathon's syntax: "
         "hostname:LIKE:node-.*,@zone:GROUP_BY:3",
         repeatable=True, one_variable=True, needs_rollout=True)
-    container_image: str = f.setting(validate_image_name, "",
+    container_image: str = f.setting(_image, "",
         "Docker image to run members in, using the Mesos containerizer; it must contain sh and "
-        "tar, but does not need etcd", unset="none", needs_rollout=True)
+        "tar, but does not need etcd", unset=f.NONE, needs_rollout=True)
     sandbox_cpu_limit: float = f.setting(f.number, 1.0,
         "CPUs per member", limit=f.more_than(EXECUTOR_CPUS), needs_rollout=True)
     sandbox_mem_limit: float = f.setting(f.mebibytes, 2048.0,

@@ -12,6 +12,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 import attrs
@@ -241,6 +242,17 @@ def parse(text: str) -> tuple[Constraint, ...]:
     rows = _json_rows(text) if text.startswith("[") else _short_rows(text)
     # Escape invalid UTF-8 as in agents' attributes, so that equal bytes match.
     return tuple(_parse_row(row) for row in replace_surrogates(rows))
+
+
+def to_text(texts: Iterable[str]) -> str:
+    """Join the constraints in `texts` into one value: in the short form, if that is exact."""
+    rules = tuple(rule for text in texts for rule in parse(text))
+    short = ",".join(str(rule).replace(",", r"\,") for rule in rules)
+    with suppress(ValueError):
+        if parse(short) == rules:
+            return short
+    rows = [(rule.field, rule.operator.value, rule.value) for rule in rules]
+    return json.dumps(rows, separators=(",", ":")).replace(" ", r"\u0020")
 
 
 def _json_rows(text: str) -> list[list[str]]:

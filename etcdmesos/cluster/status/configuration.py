@@ -18,12 +18,11 @@ from etcdmesos.cluster.queries.setting_values import (
 )
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.rollout.running import outdated_voters, rollout_blocker
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, NEED_ROLLOUT
+from etcdmesos.cluster.state.cluster_config import NEED_ROLLOUT
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.settings import RollingUpdate
 from etcdmesos.cluster.status.rollout import lockout_warnings
-from etcdmesos.flags import value_text
 
 
 def settings_report(model: Model, _now: float) -> dict[str, Any]:
@@ -60,11 +59,7 @@ def overridden_flags_warning(model: Model) -> str:
 
 def overridden_safer_warning(model: Model) -> Reason | None:
     """Return a warning if this scheduler was started with safer values than the applied ones."""
-    arguments = [
-        f"{name}={value_text(CLUSTER_FLAGS[name], item)}"
-        for name, value in overridden_safer_values(model).items()
-        for item in (value if isinstance(value, tuple) else [value])
-    ]
+    arguments = [f"{n}={text}" for n, text in as_texts(overridden_safer_values(model)).items()]
     return Reason(Code.SAFER_VALUE_OVERRIDDEN, flags=shlex.join(arguments)) if arguments else None
 
 

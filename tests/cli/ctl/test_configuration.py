@@ -15,6 +15,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.client import settings as client_settings
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import NoAnswer, Refused
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.errors import BadUsage
 from tests.cli.ctl.operating import run_on_terminal
 from tests.end_to_end.credentials import token_flag
@@ -215,10 +216,50 @@ def test_one_etcd_option_is_set_and_removed_without_the_others(run_config):
         return changes_in(json_result(run_config, *words)).get("etcd-option")
 
     run_config("set", "etcd-option=max-txn-ops=200", "etcd-option=log-level=warn")
-    assert options("set", "etcd-option=--max-txn-ops=300") == "--max-txn-ops=300 log-level=warn"
+    assert options("set", "etcd-option=--max-txn-ops=300") == "max-txn-ops=300 log-level=warn"
     assert options("unset", "etcd-option=max-txn-ops") == "log-level=warn"
     assert options("unset", "etcd-option=max-txn-ops") is None
     assert options("unset", "etcd-option") == "none"
+
+
+def shown_values(run_config):
+    """Return each setting's value in the table of `config show`, without what it overrides."""
+    rows = (line.split(maxsplit=2) for line in run_config("show").splitlines()[2:])
+    return {name: text.partition("  (over")[0] for name, _, text in rows if name in CLUSTER_FLAGS}
+
+
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        "",
+        "constraints=rack:LIKE:a constraints=hostname:UNIQUE container-image=debian:12",
+        "etcd-option=cors=* etcd-option=auto-compaction-mode=revision compare-interval=1.1h",
+    ],
+)
+def test_the_table_of_config_show_can_be_set_again(run_config, earlier):
+    """The shown values are set immediately, and again after other values have replaced them."""
+    run_config("set", "auto-defrag=false", *earlier.split())
+    shown = shown_values(run_config)
+    assert shown.keys() == CLUSTER_FLAGS.keys()
+    arguments = [f"{name}={text}" for name, text in shown.items()]
+    assert not json_result(run_config, "set", *arguments)["changed"]
+    run_config("set", "constraints=x:UNIQUE", "container-image=other", "etcd-option=cors=http://a:1")
+    run_config("set", *arguments)
+    assert shown_values(run_config) == shown
+    assert "container-image: none" not in run_config("export")
+
+
+def test_an_image_that_an_earlier_release_stored_as_none_is_visible(scheduler, run_config):
+    with client_of(scheduler) as client:
+        client.set_config({"container-image": "none"})
+    assert "container-image none:latest -> none" in run_config("set", "container-image=none")
+
+
+def test_another_spelling_of_a_value_is_no_change(run_config):
+    run_config("set", "backup-keep=7d", "constraints=a:UNIQUE,b:UNIQUE", "etcd-option=cors=*")
+    constraints = ('constraints=["a", "UNIQUE"]', "constraints=b:UNIQUE")
+    same = ("backup-keep=168h", *constraints, "etcd-option=--cors=*")
+    assert not json_result(run_config, "set", *same)["changed"]
 
 
 def test_simultaneous_sets_all_take_effect(scheduler, run_config):

@@ -1,19 +1,27 @@
-"""For any settings, `config set` changes no other value, and applying an export changes none."""
+"""For any settings, `config set` changes no other value, and what is shown can be set again."""
 
 import tempfile
 from pathlib import Path
 
+import pytest
 from attrs import evolve
-from hypothesis import given, reject
+from hypothesis import given, reject, settings
 from hypothesis import strategies as st
 
+from etcdmesos.backups.retention import Keep
 from etcdmesos.cli import scheduler_flags
 from etcdmesos.cli.ctl import setting_texts
-from etcdmesos.cli.flags import parse_settings
+from etcdmesos.cli.flags import default_text, parse_settings
 from etcdmesos.cluster.queries.setting_values import exported_values, values_in_effect
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig, cluster_values
+from etcdmesos.cluster.state.cluster_config import (
+    CLUSTER_FLAGS,
+    ClusterConfig,
+    cluster_values,
+    placement_constraints,
+)
 from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.status.configuration import settings_report
 from etcdmesos.config.applied_settings import with_new_file, with_values
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
@@ -21,9 +29,13 @@ from etcdmesos.flags import OneOf, boolean, duration, mebibytes
 from tests.cluster.stage import Stage
 
 LONG_OPTION = "cors=" + ", ".join(["http://host"] * 20)
+CONSTRAINTS = (
+    *("", "@zone:GROUP_BY:3", "rack:LIKE:a,hostname:UNIQUE", r"rack:LIKE:\d{1\,3}"),
+    *('[["rack", "LIKE", "é #1: .*"]]', r'[["a:b", "CLUSTER", " two  spaces\\"]]'),
+)
 TEXTS = {
     "cluster-size": st.sampled_from("1357"),
-    "constraints": st.sampled_from(["", "@zone:GROUP_BY:3", '[["rack", "LIKE", "é #1: .*"]]']),
+    "constraints": st.sampled_from(CONSTRAINTS),
     "container-image": st.sampled_from(["", "debian:12"]),
     "sandbox-cpu-limit": st.floats(0.2, 64).map(str),
     "etcd-option": st.sampled_from(["log-level=warn", "log-level=info", LONG_OPTION]),
@@ -52,6 +64,11 @@ def as_json(values):
     return {name: list(v) if isinstance(v, tuple) else v for name, v in values.items()}
 
 
+def parsed(arguments):
+    """Return the values that `config set` sends for these arguments."""
+    return as_json(values_in_file(setting_texts.parse_assignments(arguments)))
+
+
 assignments = st.lists(
     st.sampled_from(list(CLUSTER_FLAGS.values())).flatmap(
         lambda flag: texts_of(flag).map(lambda text: f"{flag.name}={text}")
@@ -59,7 +76,7 @@ assignments = st.lists(
     min_size=1,
     max_size=6,
     unique_by=lambda argument: argument.partition("=")[0],
-).map(lambda arguments: as_json(values_in_file(setting_texts.parse_assignments(arguments))))
+).map(parsed)
 
 
 class ConfiguredCluster:
@@ -126,6 +143,44 @@ def test_set_changes_no_other_value(own_flags, from_file, commands, size):
                 assert sorted(after[name]) == sorted([*others, new])
             else:
                 assert after[name] == values.get(name, old)
+
+
+def meaning(cluster):
+    """Return the values in effect, with those parsed that are stored as they were typed."""
+    rules = placement_constraints(cluster.stage.model.settings.config)
+    return cluster.values | {
+        "constraints": rules,
+        "backup-keep": Keep.parse(cluster.values["backup-keep"]),
+    }
+
+
+@pytest.mark.parametrize("name", CLUSTER_FLAGS)
+@settings(max_examples=15)
+@given(st.data())
+def test_a_shown_value_means_the_same_when_it_is_set(name, data):
+    """The value comes from a file, or is the default.  It is set here and in another cluster."""
+    flag = CLUSTER_FLAGS[name]
+    texts = data.draw(st.lists(texts_of(flag), max_size=3 if flag.repeatable else 1))
+    arguments = [f"{name}={text}" for text in texts]
+    cluster = ConfiguredCluster(parsed(arguments), from_file=True)
+    before = meaning(cluster)
+    rows = settings_report(cluster.stage.model, 0.0)["settings"]
+    values = parsed([f"{name}={row['value']}" for row in rows if row["name"] == name])
+    assert cluster.set(values).details["changes"] == []
+    other = ConfiguredCluster({}, from_file=False)
+    other.set(values)
+    assert meaning(cluster) == before
+    assert meaning(other)[name] == before[name]
+
+
+@pytest.mark.parametrize("flag", CLUSTER_FLAGS.values(), ids=CLUSTER_FLAGS)
+def test_a_default_in_the_help_can_be_set(flag):
+    """The help has either one word, which is a value, or a description."""
+    if len(words := default_text(flag).split()) == 1:
+        cluster = ConfiguredCluster({}, from_file=False)
+        before = cluster.values
+        cluster.set(parsed([f"{flag.name}={words[0]}"]))
+        assert cluster.values == before
 
 
 @given(assignments, st.booleans(), st.lists(assignments, max_size=2), st.integers(1, 7))
