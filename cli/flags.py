@@ -16,7 +16,6 @@ from itertools import pairwise
 from typing import Any, NoReturn
 
 from etcdmesos import flags as f
-from etcdmesos import units
 from etcdmesos.errors import BadUsage
 from etcdmesos.flags import ENVIRONMENT_PREFIX, Flag
 from etcdmesos.version import VERSION
@@ -90,6 +89,11 @@ def parse(
     values = parse_settings(flags, settings)
     for name in map(positional_name, positionals):
         values[name] = tuple(parsed[name]) if isinstance(parsed[name], list) else parsed[name] or ""
+        if parsed[name] == "" and f"{name}?" in positionals:
+            values.ignored.append(f"{name.upper()} is empty, and is ignored: set it, or remove it")
+    for flag in flags:
+        if len(set(parsed.get(flag.key, ()))) > 1 and not flag.repeatable:
+            values.ignored.append(f"-{flag.name} is repeated, and only the last counts: keep one")
     return values
 
 
@@ -116,8 +120,9 @@ def _from_command_line(flags: Iterable[Flag], parsed: Mapping[str, Any]) -> dict
     settings = {}
     for flag in flags:
         if flag.key in parsed:
-            # A `once` flag is parsed as a list too, so that a second value can be rejected.
-            texts = parsed[flag.key] if flag.repeatable or flag.once else [parsed[flag.key]]
+            if flag.once and len(set(parsed[flag.key])) > 1:
+                raise BadUsage(f"-{flag.name}: can be given only once: use one for each run")
+            texts = parsed[flag.key] if flag.repeatable else parsed[flag.key][-1:]
             settings[flag.name] = Setting(f"-{flag.name}", tuple(texts))
     return settings
 
@@ -193,11 +198,8 @@ def positional_name(spec: str) -> str:
 
 
 def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
-    options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS}
-    # Collect all values of a `once` flag too, so that `_parse_setting` can reject a second one.
-    if flag.repeatable or flag.once:
-        options["action"] = "append"
-    elif flag.kind is f.boolean:
+    options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS, "action": "append"}
+    if flag.kind is f.boolean:
         options |= {"nargs": "?", "const": "true"}
     # Despite allow_abbrev, argparse accepts abbreviations of the names with one dash.
     names = [f"--{flag.name}"] if flag.exact else flag.spellings
@@ -205,8 +207,6 @@ def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
 
 
 def _parse_setting(flag: Flag, setting: Setting) -> Any:
-    if flag.once and len(setting.texts) > 1:
-        raise BadUsage(f"{setting.origin()}: can be given only once")
     values = []
     for value in setting.texts:
         try:
@@ -295,12 +295,6 @@ _PLACEHOLDERS: dict[Callable[[str], Any], str] = {
     f.number: "NUMBER",
     f.whole_number: "NUMBER",
 }
-_DEFAULT_FORMATTERS: dict[Callable[[str], Any], Callable[[Any], str]] = {
-    f.boolean: lambda value: str(value).lower(),
-    f.duration: units.format_in_whole_unit,
-    f.mebibytes: lambda value: f"{value:g}MB",
-    f.number: lambda value: f"{value:g}",
-}
 
 
 def help_text(
@@ -372,7 +366,7 @@ def default_text(flag: Flag) -> str:
     """Return the flag's default as -help shows it, or "" if it has none."""
     if flag.unset or flag.default in ("", (), None):
         return flag.unset
-    return _DEFAULT_FORMATTERS.get(flag.kind, str)(flag.default)
+    return f.value_text(flag, flag.default)
 
 
 def _wrap_indented(paragraph: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -69,6 +70,8 @@ class FlagValues(dict[str, Any]):
         super().__init__(values)
         self.settings = settings
         self.from_file = {name: setting for name, setting in settings.items() if setting.file}
+        self.ignored: list[str] = []
+        """A warning for each argument that the parser has dropped."""
 
     def on_command_line(self, flag: str) -> bool:
         """Return whether the command line gave `flag` a value, and not a variable or the file."""
@@ -78,16 +81,20 @@ class FlagValues(dict[str, Any]):
     def with_location(self, message: str) -> str:
         """Add the file, the line and the likely cause to a message that names a flag or a path.
 
-        The message is about the first flag that it names.  If the config file sets that flag,
-        FILE:LINE becomes a prefix.  If it only sets a later one, FILE:LINE follows as a remark.
+        The message is about the first flag that it names.  The variable or FILE:LINE that sets it
+        becomes a prefix.  If the file only sets a later flag, FILE:LINE follows as a remark.
         """
         names = self._flags_mentioned(message)
         if not names:
             return message
         main_flag = names[0]
-        if main_flag in self.settings:  # set anywhere: command line, environment or config file
-            message = self.settings[main_flag].with_syntax_hint(message)
-        file_flag = next((name for name in names if name in self.from_file), None)
+        # A shared file also has keys that this command does not read, and those cause no error.
+        used = {name: s for name, s in self.settings.items() if name.replace("-", "_") in self}
+        if main := used.get(main_flag):
+            message = main.with_syntax_hint(message)
+            if not main.file and main.name not in message:
+                message = f"{main.name}: {message}"
+        file_flag = next((name for name in names if name in used and used[name].file), None)
         if file_flag is None:
             return message
         setting = self.from_file[file_flag]
@@ -108,14 +115,13 @@ class FlagValues(dict[str, Any]):
 
     @contextmanager
     def errors_with_location(self) -> Iterator[None]:
-        """Add the file and line to a BadUsage error, because the checks know only flag names."""
+        """Add the variable or the line to a BadUsage error, because checks know only flag names."""
         try:
             yield
         except BadUsage as error:
             message = str(error)
-            files = {re.escape(setting.file) for setting in self.from_file.values()}
-            # Leave the message alone if it already has a FILE:LINE.
-            if not any(re.search(rf"{file}:\d", message) for file in files):
+            # Leave the message alone if it already starts with FILE:LINE, of whichever file.
+            if not os.path.exists(re.split(r":\d+: ", message)[0]):
                 error.args = (self.with_location(message),)
             raise
 

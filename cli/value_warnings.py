@@ -21,6 +21,9 @@ IF_EMPTY = {
     "admin-ca-file": "the admin interface is used without TLS, unless -admin has https://",
     "mesos-ca-file": "Mesos is used without TLS, unless -master has https://",
     "zk-ca-file": "ZooKeeper is used without TLS",
+    "prefix": "it does not limit the command to some keys",
+    "member": "it does not limit the command to one member",
+    "backup": "it selects no backup",
 }
 """The consequence of an empty value, by flag.
 
@@ -50,7 +53,7 @@ def about_values(
     """Yield one line for each suspicious value.  Only numbers are quoted, so no secret is."""
     for flag in flags:
         setting = values.settings.get(flag.name)
-        if setting is None or flag.name in _FREE_TEXT:
+        if setting is None or (any(setting.texts) and flag.name in _FREE_TEXT):
             continue
         if flag.name == "constraints" and not setting.texts:
             continue  # an empty list is deliberate, and config export writes one

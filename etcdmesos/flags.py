@@ -158,7 +158,7 @@ class Flag:
     one_variable: bool = False
     """Whether a repeatable flag's variable is a single value, because values may contain spaces."""
     once: bool = False
-    """Whether repeating the flag is an error.  Otherwise the last value counts."""
+    """Whether a second, different value is an error.  Otherwise the last value counts."""
     without_effect: bool = False
     """Whether the flag is ignored, and accepted only for existing scripts.  -help omits it."""
     hidden: bool = False

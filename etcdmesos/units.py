@@ -69,14 +69,6 @@ def size(text: str, default_unit: str) -> float:
     return value
 
 
-def format_in_whole_unit(value: float) -> str:
-    """Format `value` seconds in the largest unit, up to days, that divides it evenly."""
-    for unit_seconds, short_name, *_ in _TIME_UNITS:
-        if value != 0 and value % unit_seconds == 0:
-            return f"{value / unit_seconds:.15g}{short_name}"
-    return f"{value:.15g}s"
-
-
 def duration(value: float) -> str:
     """Format `value` seconds in the two largest units, as kubectl does: 47s, 5m25s, 3h2m, 12d."""
     remaining = max(0, int(value))

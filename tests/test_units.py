@@ -45,10 +45,10 @@ def test_an_invalid_or_ambiguous_duration_is_refused(text: str) -> None:
         units.seconds(text)
 
 
-@given(st.sampled_from([0.1, 0.5, 1.0]) | st.integers(0, 10_000_000).map(float))
+@given(st.floats(0, 1e9) | st.integers(0, 10_000_000).map(float))
 def test_a_formatted_duration_parses_to_the_same_value(seconds: float) -> None:
     """-help shows defaults in this format."""
-    assert units.seconds(units.format_in_whole_unit(seconds)) == seconds
+    assert units.seconds(units.exact_duration(seconds)) == seconds
 
 
 @pytest.mark.parametrize(

@@ -28,6 +28,7 @@ from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.config.master_fields import ZOOKEEPER_TLS, MasterFields
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
+from . import unused_flags
 from .definition import Command
 
 PROGRAM = "etcd-mesos-ctl"
@@ -152,8 +153,8 @@ _INVESTIGATE = (
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
                 f.Flag("since", _start_time, None, "only events newer than this, such as 2h, 14:02 "
                        "or a date; 0 means all events", takes="TIME", usual_minimum=60),
-                f.Flag("type", f.OneOf(EVENT_TYPES), "", "only events of this type"),
-                f.Flag("member", f.text, "", "only events that mention this member"),
+                f.Flag("type", f.OneOf(EVENT_TYPES), (), "only this type", repeatable=True),
+                f.Flag("member", f.text, (), "only events about this member", repeatable=True),
             ),
             details="They include operators' commands, and who ran them.",
             example="-since=2h -member=etcd-2"),
@@ -247,7 +248,7 @@ _RECOVER = (
     Command("reseed", _OPERATIONS, "start a new cluster from the best surviving member",
             flags=(
                 DRY_RUN,
-                f.Flag("member", f.text, "", "use only this member as the seed member"),
+                f.Flag("member", f.text, "", "use only this member as the seed member", once=True),
                 WAIT,
                 YES,
             ), details="Use it after a majority of the members is lost.", example="-dry-run"),
@@ -371,6 +372,10 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
         raise BadUsage(f"{_unknown_command_message(arguments)} (-help lists them)")
     command = _COMMANDS_BY_NAME[arguments[command_index]]
     command_arguments = [*arguments[:command_index], *arguments[command_index + 1 :]]
+    if command.module == _CONFIGURATION:
+        from .setting_texts import without_dash
+
+        command_arguments = list(map(without_dash, command_arguments))
     flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_COMMON_FLAGS)
     values = parse(
         f"{PROGRAM} {command.name}",
@@ -394,11 +399,11 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     defaults = (
         nullcontext() if command.offline or names_a_cluster else using_local_scheduler(values)
     )
-    if command.offline and values["config"] and values.on_command_line("admin"):
-        print_stderr(f"warning: -admin has no effect: {command.name} uses only local files")
+    warnings = [*values.ignored, *unused_flags.warnings(command.name, values)]
     if command.module != _CHECK:  # `check` includes these warnings in its report
-        for warning in value_warnings.about_values(flags, values, value_warnings.IF_EMPTY):
-            print_stderr(f"warning: {warning}")
+        warnings += value_warnings.about_values(flags, values, value_warnings.IF_EMPTY)
+    for warning in warnings:
+        print_stderr(f"warning: {warning}")
     output = Output(values["output"], environment)
     with (
         defaults,

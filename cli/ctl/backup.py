@@ -37,7 +37,7 @@ FLAGS = (
     f.Flag("at", moments.parse_moment, None, f"the moment to fetch or verify: {moments.FORMS}",
            takes="MOMENT"),
     *target.READING_FLAGS,
-    f.Flag("backup", f.text, "", "the same as NAME"),
+    f.Flag("backup", f.text, "", "the same as NAME", once=True),
     f.Flag("wait", f.boolean, False, "with now, show progress and wait until the backup finishes"),
     f.Flag("to", f.text, "", "the file to write; required for fetch"),
     f.Flag("restore", f.boolean, False, "with verify, also restore the backup in a separate "

@@ -37,9 +37,9 @@ _MASTER_FLAGS = (
 )
 _FOLDER_FLAGS = (*COMMON_FLAGS, *_MASTER_FLAGS)
 FLAGS: tuple[f.Flag, ...] = (
-    f.Flag("machine", f.text, "", "instead of the list, check that no cluster on the Mesos has a "
+    f.Flag("machine", f.text, (), "instead of the list, check that no cluster on the Mesos has a "
            "member or data on the machine with this host name or IP address; the exit status is 0 "
-           "only if that is certain", takes="HOST"),
+           "only if that is certain", takes="HOST", repeatable=True),
     *_MASTER_FLAGS,
 )  # fmt: skip
 COLUMNS = {
@@ -141,18 +141,20 @@ def _row(summary: ClusterSummary) -> dict[str, Any]:
 def _check_machine(
     client: Client, values: Values, folders: Sequence[_Folder], output: Output
 ) -> None:
-    """Print what keeps -machine from being free.  Raises EtcdMesosError unless it is free."""
-    if not (machine := values["machine"].strip()):
+    """Print what keeps each -machine from being free.  Raises EtcdMesosError unless all are."""
+    hosts = [host.strip() for text in values["machine"] for host in text.split(",")]
+    if not (hosts and all(hosts)):
         raise BadUsage("-machine is empty: set it to an agent's host name or IP address")
     _require_usable(folders)
     for_master = values if values["master"] or not folders else _with_defaults(values, folders[0])
-    blockers = check_machine(
-        machine,
-        _master_config(client, for_master),
-        [folder.cluster for folder in folders],
-        values["admin_ca_file"],
-        try_https=not for_master["master"],
-    )
+    config, named = _master_config(client, for_master), [folder.cluster for folder in folders]
+    ca_file, try_https = values["admin_ca_file"], not for_master["master"]
+    blockers = [
+        evolve(blocker, text=f"{host}: {blocker.text}") if len(hosts) > 1 else blocker
+        for host in hosts
+        for blocker in check_machine(host, config, named, ca_file, try_https=try_https)
+    ]
+    machine = ",".join(hosts)
     body = {"machine": machine, "free": not blockers, "blockers": [asdict(b) for b in blockers]}
     output.show(body, _machine_lines(machine, blockers))
     if any(blocker.kind != UNKNOWN for blocker in blockers):

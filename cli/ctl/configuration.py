@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.config.applied_settings import check_size, scheduler_flag_texts
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import option_name
 
 from . import setting_texts
 from .confirmation import confirm, must_confirm
@@ -138,6 +139,9 @@ def _checked(client: Client, given: FlagValues) -> Document:
     if "backup-keep" in settings and status["backups"] is not None:
         interval = settings.get("backup-interval") or _backup_interval(client)
         warnings += value_warnings.about_backup_keep(given.settings["backup-keep"], interval)
+    options = {option.lstrip("-") for option in given["etcd_option"]}
+    if len(set(map(option_name, options))) < len(options):
+        warnings.append("etcd-option repeats an option, and only the last value counts: keep one")
     for warning in warnings:
         print_stderr(f"warning: {warning}")
     return settings
@@ -176,7 +180,7 @@ def _change(
             for warning in _result(change.document, file)["warnings"]:
                 print_stderr(f"warning: {warning}")
     except InvalidRequest as error:
-        raise BadUsage(str(error)) from None
+        raise BadUsage(str(error) if file else f"config {values['action']}: {error}") from None
     result = {**_result(change.document, file), "changed": change.changed}
     output.show_result(result, [Line(change.message)])
 

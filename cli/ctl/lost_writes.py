@@ -24,7 +24,7 @@ from .target import repository_config
 
 FLAGS = (
     f.Flag("key", f.text, (), "only this key", repeatable=True),
-    f.Flag("prefix", f.text, "", "only keys with this prefix"),
+    f.Flag("prefix", f.text, "", "only keys with this prefix", once=True),
     f.Flag("put-back", f.boolean, False, "write the chosen keys to the cluster; requires -key, "
            "-prefix or -all"),
     f.Flag("all", f.boolean, False, "choose all keys"),

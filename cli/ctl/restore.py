@@ -11,6 +11,7 @@ from etcdmesos import flags as f
 from etcdmesos.adapters import moments
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cli.logs import print_stderr
+from etcdmesos.cli.settings import Setting
 from etcdmesos.client import restore as cluster_restore
 from etcdmesos.client.admin import Client
 from etcdmesos.client.dry_runs import DryRun
@@ -50,7 +51,7 @@ FLAGS = (
            "whose data is back can restart"),
     f.Flag("prefix", f.text, "", "restore only the keys with this prefix, without an outage; "
            "-delete-newer, -overwrite-leased, -skip-leased, -without-backup and the flags for "
-           "access to backups and etcd apply to this mode"),
+           "access to backups and etcd apply to this mode", once=True),
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
            "now; this can take a lock from its holder"),
@@ -82,16 +83,8 @@ def restore(client: Client, values: Values, output: Output) -> None:
 def _cancel(client: Client, values: Values, output: Output) -> None:
     if values["source"]:
         raise BadUsage("-cancel takes no SOURCE: it cancels the restore in progress")
-    for name in (
-        "at",
-        "dry_run",
-        "key",
-        "older",
-        "over_living",
-        "prefix",
-        "wait",
-        "without_leased",
-    ):
+    conflicts = ("at", "dry_run", "key", "older", "over_living", "prefix", "wait", "without_leased")
+    for name in conflicts:
         if values[name]:
             raise BadUsage(f"-cancel cannot be used with -{name.replace('_', '-')}")
     show_operation(client.cancel_restore(), output)
@@ -126,14 +119,9 @@ def _check_cluster_flags(client: Client, values: Values) -> None:
         # This dry run reads the backups itself, so the flags below do have an effect.
         return
     require_scheduler_target(client, values, "to restore from there, give a backup's URL as SOURCE")
-    for flag in SOURCE_FLAGS:
-        if values[flag.key] and flag.name not in values.from_file:
-            print_stderr(f"-{flag.name} has no effect without -prefix: set it on the scheduler")
-    if values["backup_private_key_file"] and "backup-private-key-file" not in values.from_file:
-        print_stderr(
-            "-backup-private-key-file has no effect without -prefix: the scheduler restores a "
-            "whole cluster with its own keys"
-        )
+    for name in (*(flag.name for flag in SOURCE_FLAGS), "backup-private-key-file"):
+        if values[name.replace("-", "_")] and name not in values.from_file:
+            print_stderr(f"-{name} has no effect without -prefix: set it on the scheduler")
 
 
 def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Output) -> None:
@@ -201,6 +189,10 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
     if values["without_leased"]:
         raise BadUsage(f"-without-leased is for a whole cluster: with {flag}, use -skip-leased")
     config = repository_config(KeysConfig, client, values)
+    if "://" in values["source"]:
+        # SOURCE and the -restore-* flags replace the -backup-* flags, whose names errors have.
+        used = {n.replace("restore-", "backup-"): s for n, s in sorted(values.settings.items())}
+        values.settings = used | {"backup-url": Setting("SOURCE", ())}
     with plan_key_restore(
         client,
         values["source"],

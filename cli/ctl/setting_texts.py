@@ -19,6 +19,13 @@ from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.config.applied_settings import ETCD_OPTION
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import option_name
+
+
+def without_dash(argument: str) -> str:
+    """Rewrite -NAME=VALUE as NAME=VALUE if NAME is a setting, as the manual writes them."""
+    is_setting = option_name(argument).replace("_", "-") in CLUSTER_FLAGS
+    return argument.lstrip("-") if is_setting else argument
 
 
 def parse_assignments(arguments: Iterable[str]) -> FlagValues:
@@ -71,18 +78,18 @@ def _flag(action: str, key: str) -> f.Flag:
             f"config {action}: {name} cannot be applied: change it in every scheduler's file, and "
             "restart the schedulers"
         )
-    nearest = difflib.get_close_matches(name[:100], CLUSTER_FLAGS, n=1)
-    advice = f"did you mean {nearest[0]}?" if nearest else "config show lists the names"
+    plain = name.lower().removeprefix("etcd-mesos-")
+    nearest = difflib.get_close_matches(plain[:100], CLUSTER_FLAGS, n=1)
+    advice = f"did you mean {nearest[0]}?" if nearest else "config show lists the names."
+    if plain not in CLUSTER_FLAGS:
+        advice += f"  For an option of etcd, put {ETCD_OPTION}= before it"
     raise BadUsage(f"config {action}: unknown setting '{key:.50}': {advice}")
 
 
 def file_entries(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the values of the HTTP API to those of a file, which have units."""
-    entries = dict(settings)
-    for name, value in settings.items():
-        if (flag := CLUSTER_FLAGS.get(name)) and flag.kind in (f.duration, f.mebibytes):
-            entries[name] = f.value_text(flag, value)
-    return entries
+    flags = {n: flag for n, flag in CLUSTER_FLAGS.items() if flag.kind in (f.duration, f.mebibytes)}
+    return {n: f.value_text(flags[n], v) if n in flags else v for n, v in settings.items()}
 
 
 def to_yaml(entries: Mapping[str, Any]) -> str:

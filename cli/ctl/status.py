@@ -145,15 +145,16 @@ def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
 def _event_filter(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
     """Return a function that tests an event against -since, -type and -member."""
     # etcd-1 must match the names of its tasks, such as etcd-1-1, but not etcd-10.
-    member = re.compile(rf"(?<![\w-]){re.escape(values['member'])}(?![0-9])")
+    names = "|".join(re.escape(name) for name in values["member"] if name)
+    member = re.compile(rf"(?<![\w-])({names})(?![0-9])")
 
     def matches(event: Mapping[str, Any]) -> bool:
         last_time = event.get("last_time", event["time"])
         is_recent = datetime.fromisoformat(last_time).timestamp() >= (values["since"] or 0)
         return (
             is_recent
-            and values["type"] in ("", event["kind"])
-            and (not values["member"] or member.search(event["text"]) is not None)
+            and (not values["type"] or event["kind"] in values["type"])
+            and (not names or member.search(event["text"]) is not None)
         )
 
     return matches

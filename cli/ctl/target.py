@@ -82,7 +82,9 @@ def require_scheduler_target(client: Client, values: Values, advice: str) -> Non
 def _is_on_other_server(source: str, url: TargetUrl) -> bool:
     """Return whether the backup `source` is on a server that must not get `url`'s credentials."""
     is_remote = "://" in source and not source.startswith("file:")
-    return is_remote and not url.may_share_credentials(TargetUrl.parse(source.rpartition("/")[0]))
+    with suppress(BadUsage):  # the restore reports an invalid URL, and names its place
+        is_remote &= not url.may_share_credentials(TargetUrl.parse(source.rpartition("/")[0]))
+    return is_remote
 
 
 def _scheduler_uses(client: Client, url: TargetUrl, config: RepositoryConfig) -> bool:

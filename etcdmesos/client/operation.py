@@ -12,7 +12,7 @@ from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTime
 from etcdmesos.client.outcomes import Outcome, Steps
 from etcdmesos.client.status import HEALTHY, Document, Status
 from etcdmesos.cluster.status.entry import status_line
-from etcdmesos.units import format_in_whole_unit, without_seconds
+from etcdmesos.units import exact_duration, without_seconds
 
 POLL_SECONDS = 1.0
 ORDER_POLL_SECONDS = 0.5
@@ -135,7 +135,7 @@ def await_healthy(connection: Connection, timeout: float | None) -> Status:
         except (NoAnswer, Refused) as error:
             state = str(error)
         if timeout is not None and time.monotonic() >= deadline:
-            raise WaitTimeout(f"not {HEALTHY} within {format_in_whole_unit(timeout)}: {state}")
+            raise WaitTimeout(f"not {HEALTHY} within {exact_duration(timeout)}: {state}")
         if without_seconds(state) != reported:
             connection.reporter.info(state)
             reported = without_seconds(state)

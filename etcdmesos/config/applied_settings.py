@@ -52,14 +52,11 @@ def with_new_file(
 def with_values(
     own: SchedulerConfig, applied: ClusterConfig | None, values: Mapping[str, Any]
 ) -> SchedulerConfig:
-    """Return the settings in effect with `values`.
-
-    An etcd option replaces only its namesake, and NONE removes the options before it.
-    """
+    """Return the settings in effect with `values`.  An etcd option replaces only its namesake."""
     changes = _fields(values)
     options = {option_name(option): option for option in (applied or own).etcd_option}
     if ETCD_OPTION in values:
-        for option in _options(changes["etcd_option"]):
+        for option in _options(changes["etcd_option"]):  # NONE removes the options before it
             options = {} if option == NONE else options | {option_name(option): option}
         changes["etcd_option"] = tuple(options.values())
     if changes.get("auto_compaction_retention") == "0" and compaction_option([*options.values()]):

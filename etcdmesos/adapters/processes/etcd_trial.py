@@ -148,6 +148,12 @@ def check_options(
         )
 
 
+def has_option(etcd: Path, version: tuple[int, ...], name: str) -> bool:
+    """Return whether this etcd knows the option `name`.  --version makes it exit after parsing."""
+    trial = _TrialMember(etcd, version, MemberSettings(), (f"--{name}=", "--version"))
+    return name.isprintable() and "not defined" not in _startup_error(trial)
+
+
 def _check_command_line(member: _TrialMember) -> None:
     """Raise BadUsage if etcd rejects an option.  Only warn if it fails with the defaults too."""
     if not (problem := _startup_error(member)):

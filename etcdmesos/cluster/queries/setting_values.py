@@ -47,10 +47,8 @@ def own_values(model: Model) -> dict[str, Any]:
 
 def as_texts(values: Mapping[str, Any]) -> dict[str, str]:
     """Return `values` as `config set` reads them.  Only equal values get equal texts."""
-    return {
-        name: value_text(CLUSTER_FLAGS[name], _NORMAL_FORMS.get(name, lambda same: same)(value))
-        for name, value in values.items()
-    }
+    normal = {name: form(values[name]) for name, form in _NORMAL_FORMS.items() if name in values}
+    return {name: value_text(CLUSTER_FLAGS[name], v) for name, v in {**values, **normal}.items()}
 
 
 _NORMAL_FORMS: Mapping[str, Callable[[Any], str]] = {

@@ -12,6 +12,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.admin.operations import CheckedSettings
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import MasterReader, StateLimits, Unreadable
+from etcdmesos.adapters.processes.etcd_trial import has_option
 from etcdmesos.cluster.configuration import after_applying
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.setting_values import as_texts, own_values, settings_version
@@ -26,6 +27,7 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.scheduler_warnings import cluster_warnings, ignored_setting_warnings
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import option_name
 from etcdmesos.loggers import collect_warnings, get_logger
 
 log = get_logger("etcdmesos.scheduler")
@@ -73,6 +75,12 @@ class SettingsCheck:
         if kind is SetConfigAsked:
             return applied_settings.with_values(own, applied, params["settings"])
         config = applied_settings.without_values(own, applied, params["names"])
+        for name in params["names"]:
+            option = option_name(name.partition("=")[2])
+            if option and option not in map(option_name, (applied or own).etcd_option):
+                if not has_option(self.programs.etcd, self.programs.etcd_version, option):
+                    raise BadUsage(f"etcd has no option {option!r:.50}: see config show")
+                log.warning("etcd-option=%s is not set", option)
         for name, text in as_texts(own_values(model)).items():
             if name in params["names"]:
                 log.warning(

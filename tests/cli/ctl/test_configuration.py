@@ -243,7 +243,9 @@ def test_the_table_of_config_show_can_be_set_again(run_config, earlier):
     assert shown.keys() == CLUSTER_FLAGS.keys()
     arguments = [f"{name}={text}" for name, text in shown.items()]
     assert not json_result(run_config, "set", *arguments)["changed"]
-    run_config("set", "constraints=x:UNIQUE", "container-image=other", "etcd-option=cors=http://a:1")
+    run_config(
+        "set", "constraints=x:UNIQUE", "container-image=other", "etcd-option=cors=http://a:1"
+    )
     run_config("set", *arguments)
     assert shown_values(run_config) == shown
     assert "container-image: none" not in run_config("export")
@@ -260,6 +262,31 @@ def test_another_spelling_of_a_value_is_no_change(run_config):
     constraints = ('constraints=["a", "UNIQUE"]', "constraints=b:UNIQUE")
     same = ("backup-keep=168h", *constraints, "etcd-option=--cors=*")
     assert not json_result(run_config, "set", *same)["changed"]
+
+
+def test_a_setting_may_be_written_as_a_flag(run_config):
+    result = json_result(run_config, "set", "-backup-keep=7d", "--auto-defrag=true")
+    assert changes_in(result) == {"backup-keep": "7d", "auto-defrag": "true"}
+    assert changes_in(json_result(run_config, "unset", "-backup-keep")) == {"backup-keep": "48"}
+
+
+def test_an_etcd_option_without_effect_gets_a_warning(scheduler, run_config, capsys):
+    """Unsetting an option that etcd knows must stay safe to repeat."""
+    for words, warning in (
+        ("unset etcd-option=max-txn-ops", "etcd-option=max-txn-ops is not set"),
+        ("set etcd-option=log-level=warn etcd-option=log-level=info", "only the last value"),
+    ):
+        ctl.run([*scheduler.access, "config", *words.split()], {})
+        assert warning in capsys.readouterr().err
+
+
+def test_an_error_is_not_blamed_on_the_file_that_only_names_the_scheduler(run_config, tmp_path):
+    (tmp_path / "s.yaml").write_text("sandbox-mem-limit: 512MB")
+    config = f"-config={tmp_path}/s.yaml"
+    with pytest.raises(BadUsage, match=r"^config set: -sandbox-mem-limit must be"):
+        run_config(config, "set", "sandbox-mem-limit=8")
+    with pytest.raises(BadUsage, match=r"^\S*/new.yaml:1: -sandbox-mem-limit must be"):
+        run_config(config, "apply", text="sandbox-mem-limit: 8")
 
 
 def test_simultaneous_sets_all_take_effect(scheduler, run_config):
@@ -293,6 +320,13 @@ def test_many_sets_cannot_exceed_the_size_limit(run_config):
         ("set etcd-option=no-such-option=1", "rejects it"),
         ("set etcd-option=log-level", "must be NAME=VALUE"),
         ("set volume-size=4GB", "needs -mesos-role"),
+        ("set MEMBER_TIMEOUT=1m", "did you mean member-timeout.$"),
+        ("set ETCD_MESOS_MEMBER_TIMEOUT=1m", "did you mean member-timeout.$"),
+        ("set max-txn-ops=256", "put etcd-option= before it"),
+        ("set election-timeout=2000", "put etcd-option= before it"),
+        ("set -backup-keep 7d", "write backup-keep=VALUE"),
+        ("unset etcd-option=nosuch", "^config unset: etcd has no option 'nosuch'"),
+        ("unset etcd-option=max_txn_ops -dry-run", "etcd has no option"),
         ("unset", "NAME is missing"),
         ("unset auto-defrag=true", "takes no value"),
         ("export settings.yaml", "takes no argument"),

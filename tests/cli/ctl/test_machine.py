@@ -92,6 +92,15 @@ def test_a_member_is_reported_once_for_any_name_of_its_machine(stage, mesos, blo
     assert "/slaves" not in mesos.asked
 
 
+def test_several_machines_are_free_only_if_each_is(stage, mesos, blockers_on):
+    agents = [agent("a"), agent("d"), agent("e")]
+    responses = master_responses(framework(stage.url, task_on("a")), agents=agents)
+    then_host_d = ("-machine=host-d", f"-master={mesos.address}")
+    assert blockers_on("host-a", responses, *then_host_d) == ["member etcd-1"]
+    assert blockers_on("host-d,host-a", responses) == ["member etcd-1"]
+    assert blockers_on("host-e", responses, *then_host_d) == []
+
+
 def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
     """The task on host-a was killed, but the scheduler still has etcd-1 there."""
     stopped = framework(stage.url, task_on("a", state="TASK_KILLED"))
