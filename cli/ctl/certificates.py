@@ -1,4 +1,4 @@
-"""etcd-mesos-ctl ca and client-cert: create or renew a CA, and create certificates for applications.
+"""etcd-mesos-ctl ca and client-cert: create or renew a CA, and issue client certificates.
 
 These commands need the CA's files, but no scheduler.
 """
@@ -109,10 +109,8 @@ def _renew_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
         sync_if_possible(cert_path.parent)
     except OSError as error:
         raise BadUsage(f"{cert_path} cannot be written: {error.strerror}") from None
-    return [
-        Line(f"{cert_path} is valid until {_iso_date(expires_at)}"),
-        Line("To put it into effect: etcd-mesos-ctl explain guide/security.md#renew-the-ca"),
-    ]
+    steps = "etcd-mesos-ctl explain guide/security.md#put-a-changed-ca-into-effect"
+    return [Line(f"{cert_path} is valid until {_iso_date(expires_at)}.  Next: {steps}")]
 
 
 ACTIONS = {"init": _create_ca, "renew": _renew_ca}
@@ -167,11 +165,9 @@ def _write_key_and_certificate(certificate: Path, key: Path, issued: IssuedCerti
 
 
 def _secret_of_the_daemons(folder: Path) -> Path | None:
-    """Return a secret that the daemons' account owns, if `folder` is root's folder from `init`.
-
-    In a folder that others can write to, anybody could plant such a file to get the new key.
-    """
+    """Return a secret that the daemons' account owns, if `folder` is root's folder from `init`."""
     status = folder.stat()
+    # In a folder that others can write to, anybody could plant such a file to get the new key.
     if status.st_uid != 0 or status.st_mode & 0o022 or not (folder / "scheduler.yaml").exists():
         return None
     files = {path: path.lstat() for path in sorted(folder.iterdir())}

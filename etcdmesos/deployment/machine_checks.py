@@ -13,7 +13,7 @@ from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
 from etcdmesos.adapters.certificates.client_files import RENEW_ADVICE
 from etcdmesos.adapters.certificates.identity import (
-    identity_from_files,
+    Identity,
     read_certificates,
     validity,
 )
@@ -163,19 +163,16 @@ def check_ports(config: SchedulerConfig, addresses: Addresses, certificates: Cer
 def _scheduler_runs(config: SchedulerConfig, addresses: Addresses) -> bool:
     """Return whether a scheduler of this cluster responds on the admin port.
 
-    Both HTTPS and HTTP are tried, because it may have been started with another -admin-tls.
+    It may have been started with another -admin-tls or CA, or its certificate may have expired.
     """
     if not config.admin_port:
         return False
     address = f"{bracket_ipv6(addresses.listen)}:{config.admin_port}"
+    limits, unverified = Limits(total=10.0), Identity(authorities=b"", local=True)
     for scheme in ("https", "http"):
         with suppress(EtcdMesosError, KeyError, TypeError, ValueError):
-            ca_file = config.ca_cert_file if scheme == "https" else ""
-            identity = (
-                identity_from_files(ca_file, "", "", addresses.advertised) if ca_file else None
-            )
             url = f"{scheme}://{address}/stats"
-            with request("GET", url, limits=Limits(total=10.0), tls_identity=identity) as response:
+            with request("GET", url, limits=limits, tls_identity=lambda: unverified) as response:
                 name: str = json.loads(response.body(16 * MEBIBYTE))["cluster_name"]
                 return name == config.cluster_name
     return False

@@ -194,8 +194,7 @@ class Authority:
             # That identifier may contain the old serial number.
             if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
                 builder = builder.add_extension(extension.value, extension.critical)
-        trusted = x509.load_pem_x509_certificates(self.certificates)
-        others = (ca for ca in trusted if ca != old)
+        others = (ca for ca in x509.load_pem_x509_certificates(self.certificates) if ca != old)
         return b"".join(map(_pem, (builder.sign(self._key, hashes.SHA256()), *others)))
 
     def issue(self, contents: CertificateContents) -> IssuedCertificate:
