@@ -166,7 +166,7 @@ test-apps: all etcd mesos zookeeper ## run kube-apiserver, Patroni, etcd's Go cl
 	@for auth in $(or $(AUTH),off on); do AUTH=$$auth .venv/bin/python -m tests.apps.run $(PYTEST_FLAGS) || exit; done
 
 .PHONY: test-hosts
-test-hosts: all etcd mesos swift ## install by the manual on machines in three zones, and run failures there; needs root (TREE= PYTEST_FLAGS=)
+test-hosts: all etcd mesos swift ## run the guide's procedures, and failures, on machines in three zones; needs root (TREE= PYTEST_FLAGS=)
 	@$(PYTHON) packaging/debian.py ip nft debootstrap gcc
 	@exec .venv/bin/python -m tests.hosts.run "$(TREE)" $(PYTEST_FLAGS)
 

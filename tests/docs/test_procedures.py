@@ -13,8 +13,8 @@ PAGES = (
     *("guide/restoring.md", "guide/runbooks.md", "reference/upgrading.md"),
 )
 STORIES = "".join(path.read_text() for path in (ROOT / "tests/hosts").glob("*.py"))
-FOLLOWED = sorted(set(re.findall(r'(?:bed,\s+|^ +)"(\w+/\w+\.md#[\w-]+)"', STORIES, re.MULTILINE)))
-"""The sections that a story passes to `follow` or `following`, or lists for them."""
+FOLLOWED = set(re.findall(r'"(\w+/\w+\.md#[\w-]+)"', STORIES))
+"""The sections that the stories name.  `follow` and `following` run all steps of a section."""
 STEPS = {step for link in FOLLOWED for step in manual.steps(link)}
 
 

@@ -74,11 +74,6 @@ class Cluster:
             self.ctl(f"move-leader {names[0]} -wait")
             wait_for(lambda: self.etcd_leader() in self.bed.in_zone(zone), "the leader has moved")
 
-    def wait_until_mesos_has_lost(self, members: str) -> None:
-        """Wait until `declare-dead` would accept these members."""
-        dry_run = f"etcd-mesos-ctl declare-dead -dry-run {members} -config={FOLDER}/scheduler.yaml"
-        wait_for(lambda: "TASK_RUNNING" not in self.bed["node1"].run(dry_run), "Mesos notices")
-
     def release_leftovers(self) -> None:
         """Delete the data of former members, so that their agents have room again."""
         for leftover in self.status()["leftovers"]:

@@ -50,15 +50,21 @@ class Procedure:
         """Run the steps before the next one that contains `text`, and return their output."""
         output = ""
         while text not in self._steps[0].commands:
-            output += self._run(self._steps.pop(0))
+            output += self._run_next()
         return output
 
     def finish(self) -> str:
         """Run the remaining steps, and return their output."""
         output = ""
         while self._steps:
-            output += self._run(self._steps.pop(0))
+            output += self._run_next()
         assert self.names.keys() <= self._used_names, "the manual no longer has one of these names"
+        return output
+
+    def _run_next(self) -> str:
+        """Raises CommandFailed, after which the same step is still the next."""
+        output = self._run(self._steps[0])
+        del self._steps[0]
         return output
 
     def _run(self, step: manual.Step) -> str:

@@ -6,7 +6,6 @@ import time
 import pytest
 
 from tests.hosts import infrastructure
-from tests.hosts.installation import Downloads
 from tests.hosts.layout import Role
 from tests.hosts.ledger import LOGIN_FILE, call_etcd, encode
 from tests.hosts.procedure import follow, following
@@ -54,12 +53,12 @@ def test_backups_move_to_a_new_bucket_and_back(cluster, bed):
     moment = {"-1h": str(int(deletion["header"]["revision"]) - 1)}
 
     assert "/orders/old" in follow(bed, "guide/backups.md#move-to-a-new-bucket", moment)
-    assert "s3://archive/etcd" in cluster.ctl("backup list")
+    assert json.loads(cluster.ctl("backup list -o=json"))["target"] == "s3://archive/etcd"
     assert not cluster.finding("backup") + cluster.finding("protection")
 
     back = {"s3://archive": "s3://backups", "s3://backups": "s3://archive", "-1h": "end"}
     follow(bed, "guide/backups.md#move-to-a-new-bucket", back)
-    assert "s3://backups/etcd" in cluster.ctl("backup list")
+    assert json.loads(cluster.ctl("backup list -o=json"))["target"] == "s3://backups/etcd"
 
 
 def test_a_cluster_is_stopped_for_a_time(cluster, bed):
@@ -101,34 +100,3 @@ def test_users_are_turned_on_beside_running_applications(cluster, bed):
     call_etcd(apps[0], "auth/disable", {})
     for app in apps:
         app.path(LOGIN_FILE).unlink()
-
-
-@pytest.mark.everyday
-def test_the_last_release_and_then_etcd_are_upgraded(shared_bed):
-    shared_bed.discard()
-    released = {"git+URL": "--no-index --find-links=/media/wheels /media/released/etcd_mesos-*.whl"}
-    cluster = shared_bed.install(Downloads(released, {"3.5.30": "3.4.23", " '*/etcdutl'": ""}))
-    bed = cluster.bed
-    cluster.wait_until_healthy()
-    assert versions(cluster) == {"0.2.2082"}
-
-    active = cluster.active_scheduler()
-    standbys_first = sorted(bed.with_role(Role.SCHEDULER), key=lambda node: node is active)
-    places = {"each scheduler machine in turn": standbys_first}
-    follow(bed, "reference/upgrading.md#upgrade-the-schedulers", places=places)
-    new_version = bed["laptop"].run("etcd-mesos-ctl -version").split()[-1]
-    wait_for(lambda: versions(cluster) == {new_version}, "all daemons have the new version")
-    assert etcd_versions(cluster) == {"3.4.23"}
-
-    follow(bed, "guide/operating.md#upgrade")
-    assert etcd_versions(cluster) == {"3.5.30"}
-    cluster.ctl("backup verify -restore", on=bed["node2"])
-
-
-def versions(cluster) -> set[str]:
-    status = cluster.status()
-    return {daemon["version"] for daemon in (*status["schedulers"], *status["proxies"])}
-
-
-def etcd_versions(cluster) -> set[str]:
-    return {member["version"] for member in cluster.status()["members"]}

@@ -4,6 +4,7 @@ import pytest
 
 from tests.hosts.layout import ZONES, Role
 from tests.hosts.ledger import call_etcd, encode
+from tests.hosts.procedure import follow
 from tests.hosts.shell import CommandFailed
 
 
@@ -26,6 +27,11 @@ def test_the_machines_have_only_what_their_role_needs(bed):
         assert "AWS_EC2_METADATA_DISABLED=true" in machine.run("systemctl show-environment")
     for machine in (*bed.with_role(Role.AGENT), bed["laptop"]):
         assert machine.run("compgen -c python || true; getent passwd etcd-mesos || true") == ""
+
+
+def test_the_bed_notices_a_broken_command_in_the_middle_of_a_step(bed):
+    with pytest.raises(CommandFailed, match="status 2"):
+        follow(bed, "guide/operating.md#look-at-a-cluster", {"-since=2h": "-after=2h"})
 
 
 def test_the_bed_notices_a_dropped_packet_and_a_missing_write(cluster, bed):

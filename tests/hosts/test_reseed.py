@@ -24,9 +24,9 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
     with infrastructure.without_majority(bed["zk1"], bed["mesos1"]):
         infrastructure.wait_for_mesos(bed)
         before_reseed = ledger.acknowledged().keys()
-        cluster.wait_until_mesos_has_lost(former)
         names = {"etcd-1 etcd-2": former}
-        follow(bed, "guide/runbooks.md#members-that-mesos-has-lost-sight-of", names)
+        link = "guide/runbooks.md#members-that-mesos-has-lost-sight-of"
+        wait_for(lambda: follow(bed, link, names), "the loss is accepted")
         wait_for(lambda: cluster.ctl(f"reseed -member={seed}", on=node), "a reseed starts")
         wait_for(lambda: cluster.status()["reseeds"], "the reseed is complete")
         ledger.wait_for_writes()

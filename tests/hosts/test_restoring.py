@@ -73,10 +73,10 @@ def test_all_members_are_dead(cluster, bed):
     members = cluster.serving_members()
     bed.power_off(list(members.values()))
     lost_at = time.time()
-    names = " ".join(members)
-    cluster.wait_until_mesos_has_lost(names)
 
-    follow(bed, "guide/runbooks.md#all-members-are-dead", {"etcd-1 etcd-2 etcd-3": names})
+    names = {"etcd-1 etcd-2 etcd-3": " ".join(members)}
+    with following(bed, "guide/runbooks.md#all-members-are-dead", names) as steps:
+        wait_for(lambda: steps.run_up_to("restore"), "the members are declared dead")
 
     cluster.ledger.give_up(lost_at - UNLOGGED_SECONDS, lost_at)
     bed.power_on(list(members.values()))
