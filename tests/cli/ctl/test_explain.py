@@ -24,7 +24,7 @@ def explain(capsys, term):
         ("no-survivor", "declare them dead (explain guide/runbooks.md#members-that-mesos"),
         (
             "all-members-gone",
-            "    2. Run etcd-mesos-ctl restore latest -dry-run to see which backup",
+            "    3. Restore the newest backup (explain guide/restoring.md#restore-a-lost",
         ),
         ("task_updated", "task_updated (event): "),
         ("member_dead", "member_dead (reason): MEMBER is dead (STATE: DETAIL)"),
