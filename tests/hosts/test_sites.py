@@ -3,6 +3,7 @@
 import time
 
 from tests.hosts import infrastructure
+from tests.hosts.installation import FOLDER
 from tests.hosts.layout import ZONES, Role
 from tests.hosts.ledger import UNLOGGED_SECONDS
 from tests.hosts.procedure import Names, Places, follow, following
@@ -28,10 +29,16 @@ def test_a_planned_move_loses_no_write(cluster, bed):
 
 def test_the_site_is_lost(cluster, bed):
     settings = save_settings(cluster)
+    has_moved_before = "restore-from" in bed["node1"].path(f"{FOLDER}/scheduler.yaml").read_text()
     lost_at = time.time()
     places = replace_site(bed)
 
-    output = follow(bed, "guide/restoring.md#the-site-is-lost", WEST, places)
+    with following(bed, "guide/restoring.md#the-site-is-lost", WEST, places) as steps:
+        steps.run_up_to("wait healthy")
+        if has_moved_before:
+            wait_for(lambda: "ctl restore" in cluster.status()["why"], "the status asks to confirm")
+            cluster.ctl("restore")
+        output = steps.finish()
 
     assert "are missing" in " ".join(output.split())
     cluster.ledger.give_up(lost_at - UNLOGGED_SECONDS, lost_at + 1)
