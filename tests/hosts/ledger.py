@@ -43,7 +43,9 @@ class Ledger:
 
     def longest_pause(self, since: float) -> float:
         """Return the longest time after `since` in which no application made a write."""
-        times = sorted(sent_at for sent_at in self.acknowledged().values() if sent_at > since)
+        sent = sorted(self.acknowledged().values())
+        since = max(since, sent[0])  # a story may include the installation
+        times = [sent_at for sent_at in sent if sent_at > since]
         return max(after - before for before, after in pairwise([since, *times, time.time()]))
 
     def missing(self) -> list[str]:

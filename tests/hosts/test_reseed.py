@@ -27,7 +27,9 @@ def test_a_rebuild_keeps_the_reseeded_cluster_after_the_old_majority_returns(clu
         names = {"etcd-1 etcd-2": former}
         link = "guide/runbooks.md#members-that-mesos-has-lost-sight-of"
         wait_for(lambda: follow(bed, link, names), "the loss is accepted")
-        wait_for(lambda: cluster.ctl(f"reseed -member={seed}", on=node), "a reseed starts")
+        # The scheduler may have reseeded by itself before the command arrives.
+        reseed = f"reseed -member={seed}"
+        wait_for(lambda: cluster.status()["reseeds"] or cluster.ctl(reseed, on=node), "a reseed")
         wait_for(lambda: cluster.status()["reseeds"], "the reseed is complete")
         ledger.wait_for_writes()
         cluster_id = cluster.status()["cluster_id"]
