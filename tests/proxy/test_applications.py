@@ -323,8 +323,10 @@ def test_health_checks_distinguish_the_ways_in_which_a_member_can_fail(
         check_until(leader.client_url, "1", Condition.UNRESPONSIVE)
         check_until(url, member_id, Condition.NO_LEADER)
         follower.kill()
-        refused = check_until(url, member_id, Condition.DOWN)[-1]
-        assert refused.reason == "connection refused"
+        # A check that was connected when the member died sees a reset first.
+        until(
+            lambda: check_until(url, member_id, Condition.DOWN)[-1].reason == "connection refused"
+        )
 
 
 @pytest.mark.parametrize("version", VERSIONS)
