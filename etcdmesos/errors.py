@@ -43,6 +43,22 @@ class InvariantBroken(EtcdMesosError):
     """A step would have violated an invariant.  Nothing from that step was saved or sent."""
 
 
+class CallFailed(EtcdMesosError):
+    """A call to a member has failed.  A subclass says what that proves about the member."""
+
+
+class Unanswered(CallFailed):
+    """The member accepted the connection, but did not respond in time.  It may only be slow."""
+
+
+class CertificateRejected(CallFailed):
+    """One side has rejected the other's certificate, so the member is running."""
+
+
+class Starved(CallFailed):
+    """This process lacked the CPU time or a free thread for the call, which proves nothing."""
+
+
 class StoreError(EtcdMesosError):
     """Base class of the errors that a record store raises."""
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import http.client
 import json
 import math
+import ssl
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -419,7 +420,7 @@ class Connection:
         if url.startswith(HTTPS):
             if "mismatch" in str(error):
                 return "; set -admin to the scheduler's own address, and not to an alias"
-            if "certificate is not trusted" in str(error):
+            if isinstance(error.__cause__, ssl.SSLCertVerificationError):
                 return f"; {OTHER_CA_ADVICE}"
             # This is OpenSSL's error when the server answers in plain HTTP.
             plain = "wrong version number" in str(error)

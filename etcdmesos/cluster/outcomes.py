@@ -30,14 +30,14 @@ from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_res
 from etcdmesos.cluster.observe.store import uninstalled_message
 from etcdmesos.cluster.observe.tasks import confirm_death_if_silent, explain_task_exit
 from etcdmesos.cluster.queries.alarms import NOSPACE
-from etcdmesos.cluster.queries.replication import UNHEALTHY_CLUSTER_ERROR
 from etcdmesos.cluster.reseed.newer import handle_log_search_failure
 from etcdmesos.cluster.reseed.quorum_watch import reset_quorum_loss_timer
 from etcdmesos.cluster.restore.observe import handle_restore_command_failure
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, StoreLink
-from etcdmesos.etcd.errors import is_auth_or_tls_error
+from etcdmesos.etcd.errors import UNHEALTHY_CLUSTER_ERROR
+from etcdmesos.etcd.failures import failure_kind
 from etcdmesos.mesos.resources import claims_in
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -67,7 +67,9 @@ def _handle_member_probe_failure(context: Context, command: c.Command) -> Contex
     """Record that a member did not answer its probe, and schedule the next probe."""
     assert isinstance(command, c.ProbeMember)
     view = context.model.member_view(command.member)
-    if is_auth_or_tls_error(_error_message(context)):
+    kind = failure_kind(context.event)
+    context = context.update_member_view(command.member, failure_kind=kind)
+    if kind.is_refusal:
         return _handle_probe_denied(context, command.member)
     failing_since = context.now if view.failing_since is None else view.failing_since
     context = context.update_member_view(
@@ -111,6 +113,7 @@ def _handle_progress_probe_failure(context: Context, _command: c.Command) -> Con
         write_probe,
         failing_since=failing_since,
         failure=_error_message(context),
+        failure_kind=failure_kind(context.event),
         next_probe_at=retry_at,
         tries=write_probe.tries + 1,
     )

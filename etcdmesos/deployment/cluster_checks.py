@@ -8,9 +8,8 @@ from attrs import evolve
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.user import EtcdUser
-from etcdmesos.backups.manifest import MISSING_AT_TARGET
 from etcdmesos.cluster.queries.copies import backups
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup, has_other_target
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.own_data import volume_role_blocker
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
@@ -20,7 +19,7 @@ from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.deployment.results import Problem
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.errors import CertificateRejected
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import MasterState
 
@@ -46,9 +45,9 @@ def compare_with_mesos(model: Model, state: MasterState) -> None:
 def compare_with_backups(model: Model, setup: BackupSetup) -> None:
     """Check that the target has the newest backup that the record knows, and that a key fits it."""
     if missing := describe_missing_backup(model):
-        if missing == f"{backup_notes_of(model.record).newest_backup} {MISSING_AT_TARGET}":
+        if not (backup_notes_of(model.record).backups_unknown or has_other_target(model)):
             raise Problem(missing, "give this machine the same storage as the other schedulers")
-        log.warning(missing)  # the target has changed, or a rebuilt record knows no backups
+        log.warning(missing)
     if (newest := next(iter(backups(model)), None)) and setup.lacks_key_for(newest.public_keys):
         log.warning("-backup-private-key-file cannot decrypt %s: add its key", newest.name)
 
@@ -67,7 +66,7 @@ def check_members(model: Model, user: EtcdUser | None, identity: IdentityProvide
             model = evolve(model, membership=evolve(model.membership, cluster_version=version))
         except GatewayError as error:
             refusal = str(error) if error.lacks_access else ""
-            if is_certificate_error(str(error)):
+            if isinstance(error, CertificateRejected):
                 log.warning("check -ca-cert-file and -ca-key-file, and skip no step of a rotation")
             log.warning(Reason(Code.MEMBER_SILENT, member=member.name, said=str(error)))
         if refusal:

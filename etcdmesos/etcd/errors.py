@@ -1,7 +1,4 @@
-"""Classifies etcd's error messages, and finds in etcd's log why it exited.
-
-An error about a user or a certificate is a response, so it shows that the member is running.
-"""
+"""Classifies etcd's error messages, and finds in etcd's log why it exited."""
 
 from __future__ import annotations
 
@@ -29,27 +26,10 @@ _LOGIN_REQUIRED = re.compile(r"user name is empty|invalid auth token|revision of
 
 NO_USER_ERROR = "etcdserver: user name is empty"
 """etcd's answer to a client that has not logged in."""
-
-COMMON_NAME_ERROR = "with authentication, etcd's JSON gateway rejects a certificate's common name"
-
-SCHEDULER_STARVED = "the scheduler was short of CPU time"
-"""This precedes the error of a probe during most of which the scheduler did not run."""
-
-# These are the messages of our HTTP client and of gRPC.
-_CERTIFICATE_REJECTED = re.compile(
-    r"certificate is not trusted|TLS: .*(?:certificate|unknown ca)|CERTIFICATE_VERIFY_FAILED"
-    f"|{COMMON_NAME_ERROR}"
-)
-
-
-def is_auth_or_tls_error(message: str) -> bool:
-    """Return whether the error `message` means that our user or a certificate was rejected."""
-    return is_access_denied(message) or is_certificate_error(message)
-
-
-def is_certificate_error(message: str) -> bool:
-    """Return whether the error `message` means that one side rejected the other's certificate."""
-    return _CERTIFICATE_REJECTED.search(message) is not None
+NO_LEADER_ERROR = "etcdserver: no leader"
+CORRUPT_ERROR = "corrupt cluster"
+UNHEALTHY_CLUSTER_ERROR = "unhealthy cluster"
+"""etcd rejects a membership change until its members have been connected for long enough."""
 
 
 def is_access_denied(message: str) -> bool:
@@ -72,19 +52,6 @@ def login_may_help(message: str, token: str) -> bool:
 def is_auth_disabled_error(message: str) -> bool:
     """Return whether the error `message` means that a login failed as authentication is off."""
     return "authentication is not enabled" in message
-
-
-def is_unanswered(message: str) -> bool:
-    """Return whether the error `message` means that etcd took a request, but sent no response."""
-    return "no answer" in message
-
-
-def is_scheduler_delay(message: str) -> bool:
-    """Return whether the error `message` means that the scheduler was too slow for its probe.
-
-    The scheduler hardly ran during the probe, or the probe timed out before it had started.
-    """
-    return message.startswith(SCHEDULER_STARVED) or message.endswith("s in the queue")
 
 
 def is_compacted(message: str) -> bool:

@@ -7,7 +7,7 @@ request until it gets an answer.
 
 from __future__ import annotations
 
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.etcd.failures import FailureKind, failure_kind
 from etcdmesos.executor.commands import (
     InstallCertificate,
     MakeKey,
@@ -127,7 +127,7 @@ def handle_install_result(context: Context, error: str) -> Context:
     received = state.to_install
     # If etcd's CAs do not trust the certificate, report the epoch of the scheduler that sent it.
     rejected_epoch = 0  # none was rejected
-    if received is not None and is_certificate_error(error):
+    if received is not None and failure_kind(context.event) is FailureKind.BAD_CERTIFICATE:
         rejected_epoch = received.epoch
     context = context.with_certificate(
         to_install=None, rejected_epoch=rejected_epoch, report_due=True

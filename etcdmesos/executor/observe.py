@@ -6,7 +6,7 @@ import json
 
 from attrs import evolve
 
-from etcdmesos.etcd.errors import is_auth_or_tls_error
+from etcdmesos.etcd.failures import failure_kind
 from etcdmesos.executor.agent import subscribe_retry_delay
 from etcdmesos.executor.backups import handle_upload_failure
 from etcdmesos.executor.certificates import handle_install_result
@@ -314,7 +314,7 @@ def handle_command_result(context: Context) -> Context:
                 context, update.uuid, accepted=isinstance(event, CommandDone)
             )
         case ProbeMember(run=run) if run == etcd.run:
-            return _handle_probe_failure(context, error)
+            return _handle_probe_failure(context)
         case Subscribe():
             # The command was dropped because the record could not be saved.  Retry after a pause.
             return context.with_link(retry_at=context.now + UPDATE_RETRY_SECONDS)
@@ -340,7 +340,7 @@ def handle_command_result(context: Context) -> Context:
             return context
 
 
-def _handle_probe_failure(context: Context, error: str) -> Context:
+def _handle_probe_failure(context: Context) -> Context:
     """Record that a request for etcd's status failed, and schedule the next one."""
     etcd = context.model.etcd
     # `outage` means that the process does not stay up, whereas "not serving" is about clients.
@@ -349,7 +349,7 @@ def _handle_probe_failure(context: Context, error: str) -> Context:
     if etcd.process is Process.ALIVE and context.now >= etcd.started_at + STABLE_UPTIME_SECONDS:
         context = context.update(outage=None)
     # A rejected login or certificate does not show whether etcd serves, so do not count it.
-    if not is_auth_or_tls_error(error):
+    if not failure_kind(context.event).is_refusal:
         context = _mark_not_serving(context)
     return _schedule_next_probe(context)
 

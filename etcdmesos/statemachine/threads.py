@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
 
-from etcdmesos.errors import EtcdMesosError
+from etcdmesos.errors import EtcdMesosError, Starved
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
@@ -115,7 +115,7 @@ class Port:
                 self._post(self._closing_failure(command))
             elif time.monotonic() > start_deadline:
                 reason = f"timed out after {self._queue_timeout(command):g} s in the queue"
-                self._post(CommandFailed(command=command, reason=reason))
+                self._post(CommandFailed(command=command, reason=reason, error_type=Starved))
             else:
                 self._post(self._execute_safely(command, carry_out))
 

@@ -11,6 +11,7 @@ from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.errors import CertificateRejected, Starved
 from etcdmesos.etcd.hashes import DataHash, Position
 from etcdmesos.etcd.members import (
     UNKNOWN_MEMBER_ID,
@@ -82,14 +83,22 @@ class Etcd:
         """Return the event with which etcd responds to one of the RECURRING commands."""
         distrusting = self.options.get("distrusts", "").split(",")
         if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in distrusting:
-            return e.CommandFailed(command=command, reason="TLS: sslv3 alert certificate expired")
+            return e.CommandFailed(
+                command=command,
+                reason="TLS: sslv3 alert certificate expired",
+                error_type=CertificateRejected,
+            )
         # `starved=etcd-1,etcd-2`: the scheduler is too slow to read the answers of these members.
         missed = self.options.get("starved", "").split(",")
         if isinstance(command, c.ProbeMember | c.ProbeProgress) and command.member in missed:
-            return e.CommandFailed(command=command, reason=STARVED_MESSAGE)
+            return e.CommandFailed(command=command, reason=STARVED_MESSAGE, error_type=Starved)
         if isinstance(command, c.ProbeProgress):
             if self.options.get("progress") == "tls":
-                return e.CommandFailed(command=command, reason="TLS: unsupported CA certificate")
+                return e.CommandFailed(
+                    command=command,
+                    reason="TLS: unsupported CA certificate",
+                    error_type=CertificateRejected,
+                )
             # `progress=slow`: a write takes longer than the usual timeout.
             waits_long_enough = command.patient and self.options.get("progress") == "slow"
             if "progress" in self.options and not waits_long_enough:

@@ -20,6 +20,8 @@ from etcdmesos.adapters.etcd.http import (
     DEFAULT_MAX_RESPONSE_BYTES,
     Deadline,
     GatewayError,
+    GatewayTimeout,
+    GatewayTlsError,
     Outcome,
     Sender,
     host_and_port,
@@ -32,7 +34,7 @@ from etcdmesos.adapters.etcd.without_login import (
     read_quota,
 )
 from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import COMMON_NAME_ERROR, is_auth_disabled_error, is_compacted
+from etcdmesos.etcd.errors import is_auth_disabled_error, is_compacted
 from etcdmesos.etcd.members import Alarm, ListedMember, MemberHealth, MemberList
 from etcdmesos.etcd.versions import has_linearizable_member_list
 
@@ -80,7 +82,7 @@ _LOGIN_SECONDS = 20.0
 _COMMON_NAME_REJECTION = b"CommonName of client"
 
 
-class CommonNameRejected(GatewayError):
+class CommonNameRejected(GatewayTlsError):
     """The JSON gateway rejected a client certificate whose common name identifies an etcd user.
 
     etcd accepts such a certificate only over gRPC.
@@ -117,7 +119,7 @@ class Gateway:
         """
         health = self.probe()
         if health.database_blocked:
-            raise GatewayError(Outcome.UNKNOWN, f"no answer within {self.timeout:g} s")
+            raise GatewayTimeout(Outcome.UNKNOWN, f"no answer within {self.timeout:g} s")
         return health
 
     def probe(self) -> MemberHealth:
@@ -387,8 +389,9 @@ def _decode_response(status: int, body: bytes) -> dict[str, Any]:
     except ValueError:
         response = None
     if status == 400 and body.startswith(_COMMON_NAME_REJECTION):
+        problem = "with authentication, etcd's JSON gateway rejects a certificate's common name"
         remedy = "etcd-mesos-ctl client-cert creates one without it"
-        raise CommonNameRejected(Outcome.REFUSED, f"{COMMON_NAME_ERROR}: {remedy}")
+        raise CommonNameRejected(Outcome.REFUSED, f"{problem}: {remedy}")
     if not isinstance(response, dict):
         raise _not_etcd_error(status)
     if status == 200:

@@ -20,8 +20,15 @@ from etcdmesos.adapters.etcd.client import CHANNEL_OPTIONS, is_timeout, member_c
 from etcdmesos.adapters.etcd.gateway import Gateway, error_of_etcd
 from etcdmesos.adapters.etcd.grpc_call import CONNECTION_LOST, NO_CERTIFICATE, NOT_GRPC
 from etcdmesos.adapters.etcd.grpc_tls import explain_tls_failure
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
-from etcdmesos.adapters.http.client import TLS_CLOSED, NotConnected, open_connection
+from etcdmesos.adapters.etcd.http import (
+    Deadline,
+    GatewayError,
+    GatewayTimeout,
+    GatewayTlsError,
+    Outcome,
+    gateway_error,
+)
+from etcdmesos.adapters.http.client import NotConnected, open_connection
 from etcdmesos.etcd.options import PING_SECONDS
 
 rpc: Any = etcdrpc
@@ -100,13 +107,23 @@ class GrpcGateway(Gateway):
             ) as connection:
                 return str(connection.getpeername()[0])
         except NotConnected as error:
-            raise GatewayError(Outcome.UNREACHABLE, str(error)) from error
+            raise gateway_error(error) from error
         except OSError as error:  # the member has reset the connection already
-            raise GatewayError(Outcome.UNREACHABLE, self._early_close_reason()) from error
+            raise self._early_close_error(Outcome.UNREACHABLE, deadline) from error
 
-    def _early_close_reason(self) -> str:
-        """Describe a connection that the member has accepted, but closed before any request."""
-        return TLS_CLOSED if self.client_url.startswith("https:") else CONNECTION_LOST
+    def _early_close_error(self, outcome: Outcome, deadline: Deadline) -> GatewayError:
+        """Return the error for a connection that the member has closed before any request.
+
+        TLS 1.3 rejects a client's certificate after the handshake, and gRPC may miss that alert.
+        The HTTP client does not miss it.
+        """
+        if self.client_url.startswith("https:"):
+            try:
+                self.send(self.client_url, "/version", deadline, tls_identity=self.tls_identity)
+            except GatewayError as error:
+                if isinstance(error, GatewayTlsError):
+                    return GatewayTlsError(outcome, str(error))
+        return GatewayError(outcome, CONNECTION_LOST)
 
     def _translate_error(self, error: grpc.RpcError, deadline: Deadline) -> GatewayError:
         """Return etcd's own error, or else an UNKNOWN one in the words of our other clients."""
@@ -115,12 +132,13 @@ class GrpcGateway(Gateway):
         if reason.startswith(("etcdserver:", "auth:")):
             return error_of_etcd(error.code().value[0], reason)
         if is_timeout(error):
-            reason = f"no answer within {deadline.seconds:g} s"
-        elif tls_failure := explain_tls_failure(reason):
-            reason = tls_failure
-        elif "Failed parsing HTTP/2" in reason:
+            return GatewayTimeout(Outcome.UNKNOWN, f"no answer within {deadline.seconds:g} s")
+        if tls_failure := explain_tls_failure(reason):
+            return GatewayTlsError(Outcome.UNKNOWN, tls_failure)
+        if "Failed parsing HTTP/2" in reason:
             reason = NOT_GRPC
         elif _CONNECTION_CLOSED.search(reason):
-            still_connecting = reason.startswith("failed to connect")
-            reason = self._early_close_reason() if still_connecting else CONNECTION_LOST
+            if reason.startswith("failed to connect"):
+                return self._early_close_error(Outcome.UNKNOWN, deadline)
+            reason = CONNECTION_LOST
         return GatewayError(Outcome.UNKNOWN, reason)

@@ -13,7 +13,6 @@ IP_CONSTRAINTS = (
     "support: use a CA without them"
 )
 
-# Each text mentions a certificate, so that `is_certificate_error` takes it for a refusal.
 _EXPLANATIONS = {
     "unsupported name constraint type": IP_CONSTRAINTS,
     "KEY_USAGE_BIT_INCORRECT": (

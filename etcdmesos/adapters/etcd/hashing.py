@@ -21,7 +21,7 @@ from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.adapters.etcd_files.protobuf import Message, StreamFailed, encode_message
 from etcdmesos.cluster.state.commands import HashMembers
 from etcdmesos.cluster.state.events import MembersHashed
-from etcdmesos.etcd.errors import is_compacted
+from etcdmesos.etcd.errors import CORRUPT_ERROR, is_compacted
 from etcdmesos.etcd.hashes import DataHash, Position
 
 RESPONSE_SECONDS = 4.0
@@ -113,7 +113,7 @@ class Hasher:
         except GatewayError as error:
             # An error counts as unreliable, except under the CORRUPT alarm, which stops
             # compactions.
-            return "corrupt cluster" not in str(error)
+            return CORRUPT_ERROR not in str(error)
 
     def revision(self) -> int:
         """Return the newest revision of this member."""

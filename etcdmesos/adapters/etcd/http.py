@@ -14,9 +14,17 @@ from urllib.parse import urlsplit
 from attrs import frozen
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.http.client import BadResponse, Limits, NotConnected, RequestFailed, request
+from etcdmesos.adapters.http.client import (
+    BadResponse,
+    Limits,
+    NotConnected,
+    RequestFailed,
+    Silent,
+    rejects_certificate,
+    request,
+)
 from etcdmesos.adapters.http.pool import Pool
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.errors import BadUsage, CallFailed, CertificateRejected, Unanswered
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.untrusted_text import truncate_text
 
@@ -36,7 +44,7 @@ class Outcome(enum.Enum):
     """The call was sent, and may or may not have been executed."""
 
 
-class GatewayError(EtcdMesosError):
+class GatewayError(CallFailed):
     """A call to etcd failed.  The message is one line, without the member's address."""
 
     def __init__(self, outcome: Outcome, reason: str, code: int | None = None) -> None:
@@ -54,6 +62,14 @@ class GatewayError(EtcdMesosError):
     def lacks_access(self) -> bool:
         """Whether etcd rejected the caller's credentials or permissions."""
         return is_access_denied(str(self))
+
+
+class GatewayTimeout(GatewayError, Unanswered):
+    """The member accepted the connection, but did not finish its handshake or response in time."""
+
+
+class GatewayTlsError(GatewayError, CertificateRejected):
+    """One side has rejected the other's certificate."""
 
 
 @frozen
@@ -133,7 +149,15 @@ def send_request(
                 status=response.status, headers=response.headers, body=response_body
             )
     except RequestFailed as error:
-        raise GatewayError(_outcome(error), str(error)) from error
+        raise gateway_error(error) from error
+
+
+def gateway_error(error: RequestFailed) -> GatewayError:
+    """Convert the HTTP client's error to the class that says what it proves about the member."""
+    if rejects_certificate(error.__cause__):
+        return GatewayTlsError(_outcome(error), str(error))
+    is_late = isinstance(error.__cause__, TimeoutError) and not isinstance(error, Silent)
+    return (GatewayTimeout if is_late else GatewayError)(_outcome(error), str(error))
 
 
 def _outcome(error: RequestFailed) -> Outcome:

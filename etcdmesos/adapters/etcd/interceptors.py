@@ -10,14 +10,18 @@ from typing import Any, NamedTuple
 import grpc
 
 from etcdmesos.adapters.etcd.user import LOGIN_PAUSE_SECONDS
-from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error, login_may_help
+from etcdmesos.etcd.errors import (
+    NO_LEADER_ERROR,
+    is_access_denied,
+    is_auth_disabled_error,
+    login_may_help,
+)
 
 REQUIRE_LEADER = (("hasleader", "true"),)
 """Metadata that makes a member reject calls while it has no leader.
 
 It also ends a stream after some seconds without a leader.
 """
-_NO_LEADER = "etcdserver: no leader"
 
 
 class _CallDetails(NamedTuple):
@@ -66,7 +70,7 @@ class FailoverChannel(
 
     def _fail_over_if_no_leader(self, index: int, error: str | None) -> bool:
         """Return whether `error` says "no leader", and if so, move on from the channel `index`."""
-        if _NO_LEADER not in (error or ""):
+        if NO_LEADER_ERROR not in (error or ""):
             return False
         if self._current_index == index:  # another thread may have switched already
             self._current_index = (index + 1) % len(self._channels)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
-from etcdmesos.etcd.errors import is_unanswered
+from etcdmesos.adapters.etcd.http import GatewayTimeout
+from etcdmesos.etcd.errors import CORRUPT_ERROR
 
 NO_LEASE = 0
 """The one lease id that can't exist: in a grant it means "choose one for me", and etcd's lessor
@@ -24,9 +25,9 @@ def prove_progress(gateway: Gateway, token: str = "") -> None:
     try:
         gateway.call("/v3/lease/revoke", {"ID": str(NO_LEASE)}, token=token)
     except GatewayError as error:
-        if error.outcome is Outcome.UNKNOWN and is_unanswered(str(error)):
+        if error.outcome is Outcome.UNKNOWN and isinstance(error, GatewayTimeout):
             reason = f"no quorum confirmed the request within {gateway.timeout:g} s"
-            raise GatewayError(Outcome.UNKNOWN, reason) from error
+            raise GatewayTimeout(Outcome.UNKNOWN, reason) from error
         if not _was_committed(error):
             raise
 
@@ -36,4 +37,4 @@ def _was_committed(error: GatewayError) -> bool:
     if error.code == _NOT_FOUND:
         return "lease not found" in str(error)
     # Under the CORRUPT alarm etcd refuses changes while applying them: after a quorum's commit.
-    return error.code == _DATA_LOSS and "corrupt cluster" in str(error)
+    return error.code == _DATA_LOSS and CORRUPT_ERROR in str(error)

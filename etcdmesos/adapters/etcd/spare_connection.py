@@ -23,6 +23,7 @@ from etcdmesos.adapters.etcd.http import (
     DEFAULT_MAX_RESPONSE_BYTES,
     Deadline,
     GatewayError,
+    GatewayTimeout,
     HttpResponse,
     Outcome,
     host_and_port,
@@ -139,7 +140,7 @@ class SpareConnection:
             threading.Thread(target=exchange, name="etcd-spare", daemon=True).start()
             with suppress(TimeoutError):
                 return result.result(deadline.until - time.monotonic())
-        raise GatewayError(Outcome.UNKNOWN, f"no answer within {deadline.seconds:g} s")
+        raise GatewayTimeout(Outcome.UNKNOWN, f"no answer within {deadline.seconds:g} s")
 
 
 def _read_response(client: http.client.HTTPConnection) -> HttpResponse:

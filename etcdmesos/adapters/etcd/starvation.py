@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from etcdmesos.adapters.etcd.http import GatewayError
-from etcdmesos.etcd.errors import SCHEDULER_STARVED, is_auth_or_tls_error
+from etcdmesos.errors import CertificateRejected, Starved
 
 _TICK_SECONDS = 0.025
 """This is shorter than the 100 ms period of a CPU quota, and longer than a wait for the GIL."""
@@ -20,7 +20,7 @@ _TICK_SECONDS = 0.025
 
 @contextmanager
 def reporting_starvation(timeout: float) -> Iterator[None]:
-    """Add SCHEDULER_STARVED to the block's GatewayError if the process mostly could not run.
+    """Raise Starved instead of the block's GatewayError if the process mostly could not run.
 
     A thread counts short sleeps meanwhile.  The rest of the time was lost in waiting for a CPU.
     Losing less than half of `timeout` does not explain a failure.
@@ -39,8 +39,9 @@ def reporting_starvation(timeout: float) -> Iterator[None]:
         yield
     except GatewayError as error:
         lost_seconds = time.monotonic() - started_at - running_seconds
-        if lost_seconds <= max(running_seconds, timeout / 2) or is_auth_or_tls_error(str(error)):
+        is_refusal = error.lacks_access or isinstance(error, CertificateRejected)
+        if is_refusal or lost_seconds <= max(running_seconds, timeout / 2):
             raise
-        raise GatewayError(error.outcome, f"{SCHEDULER_STARVED}: {error}", error.code) from error
+        raise Starved(f"the scheduler was short of CPU time: {error}") from error
     finally:
         finished.set()

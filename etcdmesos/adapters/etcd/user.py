@@ -20,7 +20,7 @@ from concurrent.futures import Future, wait
 from functools import partial
 from typing import TypeVar
 
-from etcdmesos.adapters.etcd.http import GatewayError, Outcome
+from etcdmesos.adapters.etcd.http import GatewayError, GatewayTimeout, Outcome
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import login_may_help
 
@@ -41,7 +41,7 @@ LOGIN_PAUSE_SECONDS = 5.0
 """The pause after etcd has rejected the credentials, because each login costs it a slow hash."""
 
 
-class LoginInProgress(GatewayError):
+class LoginInProgress(GatewayTimeout):
     """etcd denied a call for want of a valid token, and the login has not finished in time.
 
     This says nothing about the credentials, so it does not count as a lack of access.

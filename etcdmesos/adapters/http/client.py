@@ -17,6 +17,7 @@ import ssl
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Any
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -34,9 +35,7 @@ _EARLY_RESPONSE_SECONDS = 2.0
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _PROXY_PORT = 3128
 _EXCERPT_LENGTH = 300
-TLS_CLOSED = (
-    "TLS: connection closed without an error, possibly because the certificate was rejected"
-)
+_CUT = (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError, http.client.IncompleteRead)
 _KEEPALIVE = {
     socket.TCP_KEEPIDLE: 10,
     socket.TCP_KEEPINTVL: 5,
@@ -196,9 +195,7 @@ def request(
     reusable = False
     try:
         client.sock = timed_socket = _TimedSocket(connection.socket, deadline)
-        with _translate_errors("no answer", deadline):
-            client.endheaders()
-        send_error = _send_body(client, body, deadline)
+        send_error = _send_request(client, body, deadline)
         with _translate_errors("no answer", deadline, instead=send_error):
             response = client.getresponse()
             if timed_socket.at_eof:
@@ -255,7 +252,7 @@ def reason_of(error: Exception) -> str:
         return f"its certificate is not trusted: {error.verify_message}"
     if isinstance(error, ssl.SSLEOFError):
         # TLS 1.3 checks the client's certificate after the handshake, and the alert may be lost.
-        return TLS_CLOSED
+        return "TLS: the connection was closed, possibly because the certificate was rejected"
     if isinstance(error, ssl.SSLError) and error.reason:
         return f"TLS: {error.reason.lower().replace('_', ' ')}"
     if isinstance(error, socket.gaierror):
@@ -264,6 +261,12 @@ def reason_of(error: Exception) -> str:
     if isinstance(error, OSError) and error.errno is not None and error.errno > 0:
         return os_error_text(error)
     return str(error) or type(error).__name__
+
+
+def rejects_certificate(error: BaseException | None) -> bool:
+    """Return whether `error` proves that one side has rejected the other's certificate."""
+    alert = (error.reason or "") if isinstance(error, ssl.SSLError) else ""
+    return "CERTIFICATE" in alert or "UNKNOWN_CA" in alert
 
 
 def one_line(body: bytes) -> str:
@@ -363,24 +366,27 @@ def _prepare_request(
     return client
 
 
-def _send_body(
+def _send_request(
     client: http.client.HTTPConnection, blocks: Iterable[bytes], deadline: _Deadline
 ) -> RequestFailed | None:
-    """Send the body.  Raises RequestFailed on a timeout.
+    """Send the headers and the body.  Raises RequestFailed on a timeout.
 
     If the server closes the connection, the error is returned instead of raised, because the server
-    may have sent a response with a more useful reason.
+    may have sent a response or a TLS alert with a more useful reason.
     """
-    for block in blocks:
+    for block in chain([None], blocks):
         try:
-            client.send(block)
+            if block is None:
+                client.endheaders()
+            else:
+                client.send(block)
         except TimeoutError as error:
             raise RequestFailed(
                 f"the request could not be sent completely{deadline.timeout_suffix()}"
             ) from error
         except OSError as error:
             deadline.shorten(_EARLY_RESPONSE_SECONDS)
-            return RequestFailed(f"the connection was cut: {reason_of(error)}")
+            return _request_error(error, "", deadline, RequestFailed)
     return None
 
 
@@ -506,11 +512,11 @@ def _translate_errors(
     error_class: type[RequestFailed] = RequestFailed,
     instead: RequestFailed | None = None,
 ) -> Iterator[None]:
-    """Raise socket and HTTP errors as `error_class`, or raise `instead` if it is set."""
+    """Raise socket and HTTP errors as `error_class`, or `instead` unless they say more."""
     try:
         yield
     except (OSError, http.client.HTTPException) as error:
-        if instead is None or deadline.cancellation.cancelled:
+        if instead is None or deadline.cancellation.cancelled or rejects_certificate(error):
             raise _request_error(error, timeout_message, deadline, error_class) from error
         raise instead from error
 
@@ -523,7 +529,7 @@ def _request_error(
         return error_class("cancelled")
     if isinstance(error, TimeoutError):
         return error_class(timeout_message + deadline.timeout_suffix())
-    if isinstance(error, ConnectionResetError | BrokenPipeError | http.client.IncompleteRead):
+    if isinstance(error, _CUT):
         return error_class("the connection was cut before the answer was complete")
     if isinstance(error, OSError):
         return error_class(reason_of(error))

@@ -29,8 +29,8 @@ from etcdmesos.adapters.processes.child_process import child_environment, with_b
 from etcdmesos.adapters.processes.reseed_programs import ProgramRunner, TemporaryEtcd, free_port
 from etcdmesos.certificates.contents import DAY, client_contents, member_contents, members_name
 from etcdmesos.cluster.queries.launch_config import compaction_options
-from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import is_certificate_error, last_error_in_log
+from etcdmesos.errors import BadUsage, CertificateRejected
+from etcdmesos.etcd.errors import last_error_in_log
 from etcdmesos.etcd.options import int_option, option_name
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE
@@ -306,7 +306,7 @@ def _response_error(
 def _may_still_be_starting(error: Exception) -> bool:
     """Return whether `error` shows only that the member does not respond yet."""
     no_response = isinstance(error, GatewayError) and error.outcome in _NO_ANSWER
-    return no_response and not is_certificate_error(str(error))
+    return no_response and not isinstance(error, CertificateRejected)
 
 
 def warnings(options: Sequence[str]) -> list[str]:

@@ -14,11 +14,11 @@ from pathlib import Path
 
 from etcdmesos.adapters.certificates.chain import verify_identity
 from etcdmesos.adapters.certificates.identity import Identity
-from etcdmesos.adapters.http.client import reason_of
+from etcdmesos.adapters.http.client import reason_of, rejects_certificate
 from etcdmesos.adapters.memory_file import memory_file
 from etcdmesos.adapters.sandbox.files import write_atomically
 from etcdmesos.certificates.expiry import Expiry
-from etcdmesos.errors import EtcdMesosError
+from etcdmesos.errors import CertificateRejected, EtcdMesosError
 from etcdmesos.executor.commands import InstallCertificate, MakeKey, ReadExpiry
 from etcdmesos.executor.events import ExpiryRead, KeyMade
 from etcdmesos.statemachine.ports import Post
@@ -105,7 +105,7 @@ class MemberIdentity(Port):
     def _install(self, command: InstallCertificate) -> None:
         """Verify the certificate against the key and the CA, and write it for etcd.
 
-        Raises NoIdentity or ValueError for an invalid certificate, and SandboxError or OSError.
+        Raises CertificateRejected, NoIdentity or ValueError, and SandboxError or OSError.
         """
         certificate = command.certificate.encode()
         # etcd loads its trusted CAs only at startup, so keep the first ones until the task ends.  A
@@ -120,7 +120,8 @@ class MemberIdentity(Port):
         try:
             identity, expiry = verify_identity(identity)
         except ssl.SSLError as error:
-            raise NoIdentity(reason_of(error)) from error
+            error_class = CertificateRejected if rejects_certificate(error) else NoIdentity
+            raise error_class(reason_of(error)) from error
         if not self._authorities:
             write_atomically(self._sandbox / command.authorities_file, [authorities], durable=False)
         write_atomically(self._sandbox / command.certificate_file, [certificate], durable=False)

@@ -32,7 +32,7 @@ from etcdmesos.cluster.state.availability import Availability, State
 from etcdmesos.cluster.state.commands import MoveLeader
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_NEW_AGENT, Member, Step
-from etcdmesos.etcd import errors
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.mesos.tasks import TaskState
 
 MESOS_DETECTION_SECONDS = 90.0
@@ -229,7 +229,7 @@ def _without_writes(model: Model, now: float) -> State:
     if _old_cluster_stopped(model, now) or expiry_blocks_clients(model, now):
         return State.DOWN
     with_leader = {m.name for m in members if _has_leader(model, m, now)}
-    scheduler_shut_out = bool(inaccessible) or errors.is_auth_or_tls_error(write_probe.failure)
+    scheduler_shut_out = bool(inaccessible) or write_probe.failure_kind.is_refusal
     if scheduler_shut_out and has_quorum(len(with_leader | inaccessible), len(members)):
         return State.UNKNOWN
     not_judged = {m.name for m in members if _too_early_to_judge(model, m, now)}
@@ -247,7 +247,7 @@ def _test_writes_keep_failing(model: Model, now: float) -> bool:
     One failed test write may only mean that the member it went through hangs.
     """
     write_probe = model.write_probe
-    if errors.is_scheduler_delay(write_probe.failure):
+    if write_probe.failure_kind is FailureKind.STARVED:
         return False
     failing_for = 0.0 if write_probe.failing_since is None else now - write_probe.failing_since
     return write_probe.tries > 1 and failing_for > model.settings.probe_patience
@@ -377,7 +377,7 @@ def voters_missed_by_scheduler(model: Model) -> frozenset[str]:
     return frozenset(
         member.name
         for member in voters(model.record)
-        if errors.is_scheduler_delay(model.member_view(member.name).failure)
+        if model.member_view(member.name).failure_kind is FailureKind.STARVED
         and task_may_be_healthy(model, member)
         and not model.has_exited(member)
     )

@@ -20,7 +20,6 @@ from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.replication import Replication
 from etcdmesos.cluster.state.slowness import SAMPLE_INTERVAL_SECONDS
-from etcdmesos.etcd.errors import is_unanswered
 from etcdmesos.etcd.members import MemberHealth
 
 LATE_PROBE_SECONDS = 1.0
@@ -72,8 +71,8 @@ def _answers_late(view: MemberView, health: MemberHealth, now: float) -> bool:
         return False
     took_long = now - view.next_probe_at >= LATE_PROBE_SECONDS
     if view.latest is None:
-        return is_unanswered(view.failure) and took_long  # the first probe has no due time
-    return is_unanswered(view.failure) or took_long
+        return view.failure_kind.needs_more_time and took_long  # the first probe has no due time
+    return view.failure_kind.needs_more_time or took_long
 
 
 def _fresh_peer_views(model: Model, member: Member, now: float) -> list[MemberView]:

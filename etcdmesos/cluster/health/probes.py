@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.phases import STARTING_PHASES
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
-from etcdmesos.etcd.errors import is_unanswered
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.mesos.tasks import TaskState
 
 FAST_LEARNER_PROBE_SECONDS = 10.0
@@ -60,7 +60,8 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
     if (interval := _election_probe_interval(context.model, view, context.now)) is not None:
         due = min(due, view.latest_at + interval)
     may_be_late = may_only_be_late(context.model, view, context.now)
-    if may_be_late and view.failing_since == context.now:
+    is_unanswered = view.failure_kind is FailureKind.UNANSWERED
+    if may_be_late and is_unanswered and view.failing_since == context.now:
         due = context.now  # repeat the first missed probe at once, with more time
     if context.now < due:
         return context.wake_by(due)
@@ -74,7 +75,9 @@ def _plan_member_probe(context: Context, member: Member) -> Context:
         time_the_response and writes_fail
     )
     # A member that was already busy when this scheduler took over would miss every short probe.
-    always_late = view.latest is None and member.step is Step.VOTER and is_unanswered(view.failure)
+    always_late = (
+        view.latest is None and member.step is Step.VOTER and view.failure_kind.needs_more_time
+    )
     return context.ask(
         ProbeMember(
             member=member.name,

@@ -18,7 +18,7 @@ from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.safety.expiry import expired_restart_blocker
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import BY_EXPIRY, BY_OPERATOR, Member
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.etcd.failures import FailureKind
 
 
 def restart_expired_members(context: Context) -> Context:
@@ -66,10 +66,10 @@ def save_restart_consent(context: Context, member: Member) -> Context:
 def certificate_blocker(model: Model, now: float) -> Reason | None:
     """Return a certificate problem that would block a restart or rollout forever, or None."""
     for member in voters(model.record):
-        probe_error = model.member_view(member.name).refusal
+        view = model.member_view(member.name)
         if certificate_expired_at(model, member, now) is not None:
             if (reason := expired_restart_blocker(model, member, now)) is not None:
                 return reason
-        elif refuses_status(model, member) and is_certificate_error(probe_error):
-            return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=probe_error)
+        elif refuses_status(model, member) and view.failure_kind is FailureKind.BAD_CERTIFICATE:
+            return Reason(Code.MEMBER_DISTRUSTS, member=member.name, said=view.refusal)
     return None

@@ -24,6 +24,7 @@ from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.model import Context, WriteProbeView
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.statemachine.context import event_of
 
@@ -43,6 +44,7 @@ def handle_member_probed(context: Context) -> Context:
         failing_since=None,
         failure="",
         refusal="",
+        failure_kind=FailureKind.OTHER,
         latest=health,
         latest_at=context.now,
         leaderless_since=_leaderless_since(view, event.health, context.now),

@@ -19,7 +19,6 @@ from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Record, Step
-from etcdmesos.etcd.errors import is_unanswered
 from etcdmesos.etcd.members import Alarm, MemberHealth
 
 FRESH_INTERVALS = 3
@@ -221,7 +220,8 @@ def may_only_be_late(model: Model, view: MemberView, now: float) -> bool:
     """Return whether a member that had a leader has only just begun to leave probes unanswered."""
     if view.failing_since is None or view.latest is None or not view.latest.leader:
         return False
-    return is_unanswered(view.failure) and now - view.failing_since <= model.settings.probe_patience
+    just_begun = now - view.failing_since <= model.settings.probe_patience
+    return just_begun and view.failure_kind.needs_more_time
 
 
 def is_serving_or_leader(member: Member, health: Assessment) -> bool:

@@ -40,11 +40,17 @@ def describe_missing_backup(model: Model) -> str:
 
 def describe_absence(model: Model) -> str:
     """Return the likely reason why the target lacks a known backup, to follow the backup's name."""
-    saved, own = model.record.protections, Protections.of(model.settings)
-    if not saved.target or (saved.target, saved.s3_endpoint) == (own.target, own.s3_endpoint):
+    if not has_other_target(model):
         return MISSING_AT_TARGET
+    saved = model.record.protections
     previous = f"{saved.target} at {saved.s3_endpoint}" if saved.s3_endpoint else saved.target
     return f"is not at the backup target, which has changed from {previous}"
+
+
+def has_other_target(model: Model) -> bool:
+    """Return whether this scheduler's backup target differs from the one in the record."""
+    saved, own = model.record.protections, Protections.of(model.settings)
+    return bool(saved.target) and (saved.target, saved.s3_endpoint) != (own.target, own.s3_endpoint)
 
 
 def has_no_backup(model: Model) -> bool:

@@ -15,11 +15,8 @@ from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import BY_NO_ANSWER, BY_OPERATOR, Member, Role
 from etcdmesos.cluster.state.replication import MAX_SNAPSHOTS
+from etcdmesos.etcd.errors import UNHEALTHY_CLUSTER_ERROR
 from etcdmesos.mesos.tasks import TaskState
-
-UNHEALTHY_CLUSTER_ERROR = "unhealthy cluster"
-"""etcd rejects a membership change with this error until its members have been connected for long
-enough."""
 
 
 def kept_until(model: Model, member: Member, now: float) -> float:

@@ -45,6 +45,7 @@ from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.restore import RestoreView, Rollback
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.state.slowness import SlowPeriod
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
@@ -193,6 +194,7 @@ class WriteProbeView:
     """When too many members had exited for a quorum.  Earlier successes no longer count."""
     failing_since: float | None = None
     failure: str = ""
+    failure_kind: FailureKind = FailureKind.OTHER
     next_probe_at: float = 0.0
     tries: int = 0
     """Selects the member to probe.  It increases after each failure, so that another is tried."""

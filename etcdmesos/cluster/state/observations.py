@@ -15,6 +15,7 @@ from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.placement import Shortage
 from etcdmesos.cluster.state.replication import Replication
 from etcdmesos.cluster.state.slowness import ResponseTimes
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.etcd.members import MemberHealth, OpenFiles
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import CertificateReport, CopyReport, Report, Sending
@@ -41,6 +42,8 @@ class ProbeResults:
     """Why the last probe failed."""
     refusal: str = ""
     """The member's error if it refuses to report its status.  It is alive, but no more is known."""
+    failure_kind: FailureKind = FailureKind.OTHER
+    """The kind of `failure` or `refusal`.  Decisions read this, and never the text."""
     next_probe_at: float = 0.0
     """When to probe the member next."""
     growth: Growth = field(factory=Growth)

@@ -76,7 +76,7 @@ from etcdmesos.cluster.status.starts import (
     raised_memory_warnings,
 )
 from etcdmesos.cluster.status.timelines import earlier_cluster_warnings
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.etcd.members import UNKNOWN_MEMBER_ID, Alarm, MemberList
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.units import iso
@@ -385,7 +385,8 @@ def _diagnose_responding_member(
     latest = view.latest
     own_cluster_id = model.record.cluster_id
     if view.refusal:
-        code = Code.MEMBER_DISTRUSTS if is_certificate_error(view.refusal) else Code.MEMBER_REFUSES
+        distrusts = view.failure_kind is FailureKind.BAD_CERTIFICATE
+        code = Code.MEMBER_DISTRUSTS if distrusts else Code.MEMBER_REFUSES
         refuses = Reason(code, member=name, said=view.refusal)
         return _finding(FindingKind.NO_ACCESS, refuses, name)
     if latest is None:
@@ -491,7 +492,7 @@ def tls_blocks_test_writes(model: Model, health: Assessment) -> bool:
     The write uses gRPC, whose TLS is stricter than that of the other probes and of most clients.
     """
     has_leader = has_quorum(len(health.agreeing), health.voters)
-    return has_leader and is_certificate_error(model.write_probe.failure)
+    return has_leader and model.write_probe.failure_kind is FailureKind.BAD_CERTIFICATE
 
 
 def _raft_progress_findings(model: Model, health: Assessment, now: float) -> Iterator[Finding]:

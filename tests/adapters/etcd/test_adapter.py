@@ -29,7 +29,7 @@ from etcdmesos.cluster.state.events import (
     MembersListed,
     ProgressMade,
 )
-from etcdmesos.etcd.errors import is_scheduler_delay
+from etcdmesos.etcd.failures import FailureKind, failure_kind
 from etcdmesos.etcd.members import Alarm
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.support.free_ports import free_port
@@ -352,14 +352,13 @@ def test_probes_that_wait_too_long_for_a_thread_time_out_in_the_queue() -> None:
         probes = Probes(probe_timeout=0.4, parallel=2)
         for n in range(8):
             probes.adapter.submit(ProbeMember(member=str(n), client_url=url))
-        reasons = [failure_reason(probes.next_event()) for _ in range(8)]
+        events = [probes.next_event() for _ in range(8)]
         stop.set()
         probes.adapter.close()
-    assert set(reasons) == {
-        "no answer within 0.4 s",
-        "timed out after 0.4 s in the queue",
+    assert {(failure_reason(event), failure_kind(event)) for event in events} == {
+        ("no answer within 0.4 s", FailureKind.UNANSWERED),
+        ("timed out after 0.4 s in the queue", FailureKind.STARVED),
     }
-    assert {is_scheduler_delay(text) for text in reasons} == {False, True}
 
 
 def test_close_fails_all_pending_commands_and_ends_all_threads() -> None:

@@ -14,8 +14,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
-from etcdmesos.errors import BadUsage
-from etcdmesos.etcd.errors import is_auth_or_tls_error
+from etcdmesos.errors import BadUsage, CertificateRejected
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from tests.adapters.etcd.peers import answering, peer, post
 from tests.end_to_end.json_api import put
@@ -249,9 +248,9 @@ def test_a_rejected_common_name_is_an_authentication_error() -> None:
     """
     body = b"CommonName of client sending a request against gateway will be ignored and not used"
     with peer(answering(b"HTTP/1.1 400 Bad Request\r\n\r\n" + body)) as url:
-        message = str(expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status))
-    assert is_auth_or_tls_error(message)
-    assert "creates one without it" in message
+        error = expect_gateway_error(Gateway(url, REQUEST_TIMEOUT).status)
+    assert isinstance(error, CertificateRejected)
+    assert "creates one without it" in str(error)
 
 
 def test_status_pads_ids_to_16_hex_digits_and_uses_defaults_for_omitted_fields() -> None:

@@ -8,11 +8,12 @@ from contextlib import closing
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.adapters.etcd.user import EtcdUser
 from etcdmesos.cluster.state.commands import AddLearner
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.errors import CertificateRejected
 from etcdmesos.statemachine.step import CommandDone, CommandFailed, CommandUnknown
 from tests.adapters.etcd.grpc_peer import Answer, serving
 from tests.adapters.etcd.peers import peer, relaying
@@ -92,10 +93,12 @@ def test_a_change_fails_without_a_tls_handshake_and_names_a_certificate_problem(
         for distrusting in (foreign, lambda: evolve(valid(), server_name="other")):
             result, reason = add_learner(url, tls_identity=distrusting)
             assert result is CommandFailed
-            assert is_certificate_error(reason)
+            assert "its certificate is not trusted" in reason
         # With TLS 1.3, etcd rejects a client after the handshake, so the result may be unknown.
         rejected = evolve(foreign(), authorities=valid().authorities)
-        assert is_certificate_error(add_learner(url, tls_identity=lambda: rejected)[1])
+        for client in (Gateway, GrpcGateway):
+            with pytest.raises(CertificateRejected):
+                client(url, REQUEST_TIMEOUT, tls_identity=lambda: rejected).add_learner([url])
         member.signal(signal.SIGSTOP)
         frozen = add_learner(url, 1, tls_identity=valid)  # a timeout of 1 s
         assert frozen == (CommandFailed, "no connection within 1 s")

@@ -11,7 +11,6 @@ import threading
 
 import pytest
 
-from etcdmesos.etcd.errors import is_scheduler_delay
 from tests.adapters.etcd.peers import peer
 from tests.support.real_etcd import REQUEST_TIMEOUT
 from tests.support.waiting import until
@@ -23,9 +22,10 @@ PROBE_FOR_EACH_LINE = f"""
 import sys
 from etcdmesos.adapters.etcd.port import EtcdAdapter
 from etcdmesos.cluster.state import commands
+from etcdmesos.etcd.failures import failure_kind
 
 adapter = EtcdAdapter(
-    lambda event: print(event.reason, flush=True),
+    lambda event: print(failure_kind(event).name, flush=True),
     probe_timeout={TIMEOUT},
     progress_timeout={TIMEOUT},
 )
@@ -38,7 +38,7 @@ for _ in sys.stdin:
 def test_a_timeout_is_blamed_on_the_scheduler_only_if_it_was_suspended(command: str) -> None:
     """A child process plays the scheduler, and probes a server that never responds.
 
-    For each line on its stdin, it sends one probe and prints why that probe failed.  With
+    For each line on its stdin, it sends one probe and prints the kind of its failure.  With
     `suspend`, the child is stopped for three times the probe's timeout.
     """
     connected = threading.Event()
@@ -65,10 +65,10 @@ def test_a_timeout_is_blamed_on_the_scheduler_only_if_it_was_suspended(command: 
                 assert connected.wait(REQUEST_TIMEOUT)
                 os.kill(scheduler.pid, signal.SIGSTOP)
                 threading.Timer(3 * TIMEOUT, os.kill, (scheduler.pid, signal.SIGCONT)).start()
-            reason = scheduler.stdout.readline().strip()
-            assert reason
-            return reason
+            kind = scheduler.stdout.readline().strip()
+            assert kind
+            return kind
 
         # A busy machine may starve the process too, or delay the signal, so both cases repeat.
-        until(lambda: not is_scheduler_delay(probe(suspend=False)), "the member is blamed")
-        until(lambda: is_scheduler_delay(probe(suspend=True)), "the scheduler is blamed")
+        until(lambda: probe(suspend=False) == "UNANSWERED", "the member is blamed")
+        until(lambda: probe(suspend=True) == "STARVED", "the scheduler is blamed")

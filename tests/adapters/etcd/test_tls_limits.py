@@ -7,7 +7,7 @@ from etcdmesos.adapters.etcd.finder import Finder
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
-from etcdmesos.etcd.errors import is_certificate_error
+from etcdmesos.errors import CertificateRejected
 from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, P256, make_certificate
 from tests.adapters.sandbox.etcd_helpers import FAST_ELECTION
 from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, etcd_cluster
@@ -56,6 +56,5 @@ def test_an_adoption_and_a_write_probe_name_the_cause(
         until(gateway.metrics, "etcd answers over HTTPS", ignoring=(GatewayError,))
         with pytest.raises(GatewayError, match=f"^{url}: TLS: .*{cause}"):
             Finder(REQUEST_TIMEOUT, tls_identity=identity).find([url])
-        with pytest.raises(GatewayError, match=f"^TLS: .*{cause}") as raised:
+        with pytest.raises(CertificateRejected, match=f"^TLS: .*{cause}"):
             prove_progress(GrpcGateway(url, REQUEST_TIMEOUT, tls_identity=identity))
-        assert is_certificate_error(str(raised.value))

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
+from etcdmesos.adapters.etcd.http import GatewayError, GatewayTimeout, Outcome
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import ListedMember, MemberHealth, MemberList
 from etcdmesos.simulation.engine.clock import Clock
@@ -358,8 +358,9 @@ def _gateway_error(failure: Refusal | CallFailure, timeout: float = 2.0) -> Gate
         return GatewayError(Outcome.UNREACHABLE, failure.value)
     if failure is CallFailure.BROKEN:
         return GatewayError(Outcome.UNKNOWN, failure.value)
-    outcome = Outcome.UNKNOWN if failure is CallFailure.NO_ANSWER else Outcome.UNREACHABLE
-    return GatewayError(outcome, f"{failure.value} within {timeout:g} s")
+    if failure is CallFailure.NO_ANSWER:
+        return GatewayTimeout(Outcome.UNKNOWN, f"{failure.value} within {timeout:g} s")
+    return GatewayError(Outcome.UNREACHABLE, f"{failure.value} within {timeout:g} s")
 
 
 def listed_member(member: Member) -> ListedMember:

@@ -265,7 +265,9 @@ class EtcdPort:
             elif is_change and not answer.certain:
                 self._post(CommandUnknown(command=command, reason=str(answer)))
             else:
-                self._post(CommandFailed(command=command, reason=str(answer)))
+                self._post(
+                    CommandFailed(command=command, reason=str(answer), error_type=type(answer))
+                )
 
         return post_result
 
