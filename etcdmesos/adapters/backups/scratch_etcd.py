@@ -53,7 +53,6 @@ _MACHINE_ERRORS = (
     "permission denied",
 )
 _REMEDY = "use another -scratch-dir (for etcd-mesos-ctl: -work-dir)"
-_KILLED_BY_SIGNAL = "ended with status -"
 
 
 @frozen(kw_only=True)
@@ -148,7 +147,7 @@ def scratch_etcd(
         try:
             programs.run(tool, ("snapshot", "restore", snapshot.name, *member_flags), timeout)
         except CannotStart as error:
-            raise _classify_failure(str(error), folder) from None
+            raise _classify_failure(str(error), folder, programs.exited_by_itself) from None
         restored_at = time.monotonic()
         # The folder's own path may be too long for a socket.
         url = f"{UNIX_SCHEME}/proc/self/fd/{folder_fd}/{_CLIENT_SOCKET}"
@@ -193,18 +192,17 @@ def _pause(running: TemporaryEtcd, programs: ProgramRunner, folder: Path, deadli
     """Wait briefly for etcd.  Raise if the drill is cancelled, etcd exits or `deadline` passes."""
     programs.raise_if_cancelled()
     if exit_message := running.wait_for_exit(_POLL_SECONDS):
-        raise _classify_failure(f"etcd {exit_message}", folder)
+        raise _classify_failure(f"etcd {exit_message}", folder, programs.exited_by_itself)
     if time.monotonic() > deadline:
         raise NotTried("etcd did not serve the restored data in time")
 
 
-def _classify_failure(message: str, folder: Path) -> NotRestorable | NotTried:
+def _classify_failure(message: str, folder: Path, exited: bool) -> NotRestorable | NotTried:
     """Return NotRestorable if the snapshot made a program fail, and NotTried otherwise.
 
     A signal, a full disk or another problem of this machine proves nothing about the snapshot.
     """
     log = (folder / LOG_FILE).read_text(errors="replace").lower()
-    exited = "ended with status" in message and _KILLED_BY_SIGNAL not in message
     disk_full = shutil.disk_usage(folder).free < WAL_BYTES
     if exited and not disk_full and not any(error in log for error in _MACHINE_ERRORS):
         return NotRestorable(f"does not restore: {message}")

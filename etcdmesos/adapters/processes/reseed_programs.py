@@ -74,6 +74,8 @@ class ProgramRunner:
             "reseed", folder=sandbox, log_file=sandbox / LOG_FILE, inherited=inherited
         )
         self._run_number = 0
+        self.exited_by_itself = False
+        """Whether the last program has ended with an exit status, and not by a signal."""
 
     def raise_if_cancelled(self) -> None:
         """Raise Cancelled if the current operation has been cancelled."""
@@ -179,12 +181,15 @@ class ProgramRunner:
     def _start(self, command: Sequence[str]) -> ExitQueue:
         """Start `command` in the background, and return the queue that will receive its exit."""
         self._run_number += 1
+        self.exited_by_itself = False
         run = self._run_number
         exits: ExitQueue = queue.Queue()
 
         def run_child() -> None:
             try:
-                exits.put(self._child.run(run, command, _ignore_pid))
+                result = self._child.run(run, command, _ignore_pid)
+                self.exited_by_itself = result.wait_status >= 0
+                exits.put(result)
             except CannotStart as error:
                 exits.put(error)
 
