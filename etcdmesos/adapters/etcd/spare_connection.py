@@ -8,7 +8,6 @@ other probes use a new connection, because that also tests the route and the cer
 from __future__ import annotations
 
 import http.client
-import select
 import socket
 import threading
 import time
@@ -30,6 +29,7 @@ from etcdmesos.adapters.etcd.http import (
 )
 from etcdmesos.adapters.etcd.without_login import parse_open_files
 from etcdmesos.adapters.http.client import NotConnected, open_connection, reason_of
+from etcdmesos.adapters.socket_state import is_readable
 from etcdmesos.etcd.members import MemberHealth, OpenFiles
 
 
@@ -64,11 +64,8 @@ class SpareConnection:
         """Release the connection if it was ended or has failed.  Return whether it is gone."""
         if self._in_use.acquire(blocking=False):
             with suppress(ValueError):  # the port has just closed the socket
-                if (connection := self._socket) is not None:
-                    poller = select.poll()
-                    poller.register(connection, select.POLLIN)
-                    if poller.poll(0):
-                        self.close()
+                if (connection := self._socket) is not None and is_readable(connection):
+                    self.close()
             self._in_use.release()
         return self._socket is None
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import errno
 import resource
-import select
 import socket
 import time
 from asyncio.sslproto import SSLProtocol
@@ -23,6 +22,7 @@ from attrs import frozen
 from starlette.types import Scope
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
+from etcdmesos.adapters.socket_state import has_peer_closed
 from etcdmesos.loggers import get_logger
 from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 
@@ -82,12 +82,6 @@ def keep_open(scope: Scope) -> bool:
 def _max_kept_connections() -> int:
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return min(max(limit - _RESERVED_DESCRIPTORS, MAX_CONNECTIONS // 2), MAX_KEPT_CONNECTIONS)
-
-
-def _has_given_up(client: socket.socket) -> bool:
-    closed = select.poll()
-    closed.register(client, select.POLLRDHUP)
-    return bool(closed.poll(0))
 
 
 def _is_proxy(client: socket.socket) -> bool:
@@ -151,7 +145,7 @@ class LimitedListener(socket.socket):
         """Accept the next client that is worth a TLS handshake."""
         while True:
             client, address = super().accept()
-            if not (self._requires_tls and (_has_given_up(client) or self._must_wait(client))):
+            if not (self._requires_tls and (has_peer_closed(client) or self._must_wait(client))):
                 return client, address
             client.close()
 

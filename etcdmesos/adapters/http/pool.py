@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import select
 import socket
 import threading
 import time
 from collections.abc import Callable, Hashable
 
 from attrs import field, frozen
+
+from etcdmesos.adapters.socket_state import is_readable
 
 MAX_IDLE_CONNECTIONS = 32
 LIFETIME_SECONDS = 300.0
@@ -24,13 +25,6 @@ class Connection:
     close: Callable[[], None]
     opened_at: float = field(factory=time.monotonic)
 
-    def is_stale(self) -> bool:
-        """Return whether the server has closed this idle connection."""
-        # An idle connection becomes readable when the server closes it.
-        readable = select.poll()
-        readable.register(self.socket, select.POLLIN)
-        return bool(readable.poll(0))
-
 
 class Pool:
     """A thread-safe pool of idle connections."""
@@ -44,7 +38,8 @@ class Pool:
     def take(self, server: Hashable) -> Connection | None:
         """Remove and return the connection to `server` that was used last, if there is one."""
         oldest = time.monotonic() - self._lifetime_seconds
-        self.close(lambda connection: connection.opened_at < oldest or connection.is_stale())
+        # An idle connection becomes readable when the server closes it.
+        self.close(lambda idle: idle.opened_at < oldest or is_readable(idle.socket))
         with self._lock:
             for connection in reversed(self._idle):
                 if connection.server == server:

@@ -6,7 +6,6 @@ import asyncio
 import math
 import random
 import resource
-import select
 import socket
 import threading
 import time
@@ -20,6 +19,7 @@ from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.adapters.proxy.direction import handshake
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
 from etcdmesos.adapters.proxy.relay import HALF_CLOSE_SECONDS, Relay
+from etcdmesos.adapters.socket_state import has_peer_closed, is_readable
 from etcdmesos.loggers import get_logger
 from etcdmesos.proxy.model import Demand, DemandChanged, RoutesSet, SetRoutes
 from etcdmesos.proxy.routing import Endpoint, Hold, Routes
@@ -91,7 +91,7 @@ class TcpFront:
         # Clients in a supervisor's backlog may have given up.  Accept them before there is a
         # member, so that they count as having waited.
         for _ in range(max_connections):
-            if not _is_ready(listener, select.POLLIN):
+            if not is_readable(listener):
                 break
             self._accept()
         self._loop.add_reader(self._listener, self._accept)
@@ -205,7 +205,7 @@ class TcpFront:
             except TimeoutError:
                 self._warn(f"closing connections that waited {self._wait_seconds:g} s for a member")
                 return False
-            if time.monotonic() > patient_until and _is_ready(client, select.POLLRDHUP):
+            if time.monotonic() > patient_until and has_peer_closed(client):
                 return False  # an abandoned write must not be applied later
             relay = Relay(client, member)
             relay.hold(self._routes.hold)
@@ -304,9 +304,3 @@ async def _read_first_bytes(client: socket.socket) -> bytes:
             raise ConnectionResetError
         received += more
     return received
-
-
-def _is_ready(connection: socket.socket, event: int) -> bool:
-    poll = select.poll()
-    poll.register(connection, event)
-    return bool(poll.poll(0))
