@@ -72,6 +72,7 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.adapters.finding": "etcdmesos.adapters.locator",
     "etcdmesos.adapters.front": "etcdmesos.adapters.processes.front",
     "etcdmesos.adapters.http.listening": "etcdmesos.adapters.processes.child_process",
+    "etcdmesos.adapters.http.optional_tls": "etcdmesos.adapters.http.server_tls",
     "etcdmesos.adapters.http.responses": "etcdmesos.adapters.http.server",
     "etcdmesos.adapters.http_connection": "etcdmesos.adapters.http.connection",
     "etcdmesos.adapters.http_exchange": "etcdmesos.adapters.http.client",

@@ -12,10 +12,9 @@ import errno
 import resource
 import socket
 import time
-from asyncio.sslproto import SSLProtocol
 from contextlib import suppress
 from functools import partial
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar
 
 import h11
 from attrs import frozen
@@ -47,12 +46,6 @@ _MAX_CLIENT_HELLO_BYTES = 4096
 _KEEP_OPEN = "etcdmesos.keep_open"
 OUT_OF_RESOURCES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 """The errors of accept() when there is no descriptor or memory for a new connection."""
-SSLProtocol.max_size = 32 * 1024
-"""The size of the buffer that every TLS connection allocates at once.
-
-With asyncio's 256 KiB, idle clients would use hundreds of megabytes.  Requests are short, and a TLS
-record has 16 KiB.
-"""
 LONG_REQUEST = "etcdmesos.long_request"
 """An application sets this key in a request's scope to read a long body under its own limits."""
 WARNING_INTERVAL_SECONDS = 60.0
@@ -104,7 +97,7 @@ class LimitedListener(socket.socket):
     ) -> None:
         """Take over the file descriptor of `listening`."""
         super().__init__(fileno=listening.detach())
-        self._timeouts = timeouts
+        self.timeouts = timeouts
         self._clients: dict[int, PendingConnection | TimedConnection] = {}
         """The accepted connections that are not kept open, by file descriptor."""
         self._kept: set[TimedConnection] = set()
@@ -137,7 +130,7 @@ class LimitedListener(socket.socket):
         pending = PendingConnection(client)
         self._clients[client.fileno()] = pending
         asyncio.get_running_loop().call_later(
-            self._timeouts.request, self._abort_if_still_pending, pending
+            self.timeouts.request, self._abort_if_still_pending, pending
         )
         return client, address
 
@@ -200,7 +193,7 @@ class LimitedListener(socket.socket):
         self.warn("closing connections because too many are open", last=address)
         others = self._clients.values()
         candidates = [client for client in others if client.is_idle]
-        if not (candidates or self._timeouts.protects_responses):
+        if not (candidates or self.timeouts.protects_responses):
             candidates = list(others)
         # An aborted connection frees its descriptor only when the loop runs.
         self._skip_next_accept = True
@@ -243,16 +236,11 @@ class PendingConnection:
 class TimedConnection(H11Protocol):
     """uvicorn's HTTP/1.1 protocol for one client, with timeouts.  It runs in the server's loop."""
 
-    def __init__(
-        self,
-        timeouts: ClientTimeouts,
-        listener: LimitedListener | None = None,
-        **uvicorn_arguments: Any,
-    ) -> None:
-        """`listener` is the socket that accepted this client, if it counts connections."""
+    def __init__(self, listener: LimitedListener, **uvicorn_arguments: Any) -> None:
+        """`listener` is the socket that accepted this client."""
         super().__init__(**uvicorn_arguments)
         self._listener = listener
-        self._timeouts = timeouts
+        self._timeouts = listener.timeouts
         self._request_timer: asyncio.TimerHandle | None = None
         self._stall_check: asyncio.TimerHandle | None = None
         self._closed = False
@@ -272,18 +260,16 @@ class TimedConnection(H11Protocol):
         # Otherwise a response's body would wait 40 ms for the acknowledgement of its head.
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._restart_request_timer()
-        if self._listener is not None:
-            self._listener.register(self, client.fileno())
-            # uvicorn copies this into each request's scope.
-            keep = partial(self._listener.keep, self, client.fileno())
-            self.app_state = {**self.app_state, _KEEP_OPEN: keep}
+        self._listener.register(self, client.fileno())
+        # uvicorn copies this into each request's scope.
+        keep = partial(self._listener.keep, self, client.fileno())
+        self.app_state = {**self.app_state, _KEEP_OPEN: keep}
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._closed = True
-        if self._listener is not None:
-            self._listener.forget(self)
-            self.app_state = {}  # a reference cycle would keep the TLS buffers in memory
+        self._listener.forget(self)
+        self.app_state = {}  # a reference cycle would keep the TLS buffers in memory
         for timer in (self._request_timer, self._stall_check):
             if timer is not None:
                 timer.cancel()
@@ -345,15 +331,3 @@ class TimedConnection(H11Protocol):
             self.abort()
         else:
             self._schedule_stall_check(unsent_bytes)
-
-
-def protocol_factory(
-    timeouts: ClientTimeouts, listener: LimitedListener | None = None
-) -> type[asyncio.Protocol]:
-    """Return the factory with which uvicorn creates a TimedConnection for each client."""
-
-    def make(**uvicorn_arguments: Any) -> TimedConnection:
-        return TimedConnection(timeouts, listener, **uvicorn_arguments)
-
-    # uvicorn's types demand a class, but it only calls it.
-    return cast(type[asyncio.Protocol], make)

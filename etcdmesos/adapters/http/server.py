@@ -24,10 +24,10 @@ from etcdmesos.adapters.http.connection import (
     OUT_OF_RESOURCES,
     ClientTimeouts,
     LimitedListener,
-    protocol_factory,
+    TimedConnection,
 )
 from etcdmesos.adapters.http.listen_socket import listen
-from etcdmesos.adapters.http.optional_tls import with_optional_tls
+from etcdmesos.adapters.http.server_tls import ProtocolSniffer, TlsProtocol
 from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import replace_surrogates
@@ -87,12 +87,9 @@ class HttpServer:
             listen(self._host, self._port), self._timeouts, requires_tls=self._tls is not None
         )
         self._port = self._listener.getsockname()[1]
-        http = protocol_factory(self._timeouts, self._listener)
-        if self._optional_tls is not None:
-            http = with_optional_tls(http, self._optional_tls)
         config = uvicorn.Config(
             self._app,
-            http=http,
+            http=self._new_protocol,  # type: ignore[arg-type]  # uvicorn only calls the "class"
             loop="asyncio",
             ws="none",
             backlog=MAX_KEPT_CONNECTIONS,
@@ -104,7 +101,7 @@ class HttpServer:
             proxy_headers=False,
             timeout_graceful_shutdown=_CANCEL_SECONDS,
         )
-        self._server = _Server(config, self._listener, self._ready, self._tls)
+        self._server = _Server(config, self._listener, self._ready)
         self._thread.start()
         self._ready.wait()
         if not self._server.started:
@@ -120,6 +117,14 @@ class HttpServer:
         if self._thread.is_alive():
             log.error("an HTTP handler did not finish", extra={"port": self._port})
         self._listener.close()
+
+    def _new_protocol(self, **uvicorn_arguments: Any) -> asyncio.BaseProtocol:
+        """Return the protocol for a new client."""
+        assert self._listener is not None
+        http = TimedConnection(self._listener, **uvicorn_arguments)
+        if self._optional_tls is not None:
+            return ProtocolSniffer(http, self._optional_tls)
+        return http if self._tls is None else TlsProtocol(http, self._tls)
 
     def _serve(self) -> None:
         assert self._server is not None
@@ -138,20 +143,13 @@ class _Server(uvicorn.Server):
     """A uvicorn server that signals when it is ready, and aborts long responses when it stops."""
 
     def __init__(
-        self,
-        config: uvicorn.Config,
-        listener: LimitedListener,
-        ready: threading.Event,
-        tls: ssl.SSLContext | None,
+        self, config: uvicorn.Config, listener: LimitedListener, ready: threading.Event
     ) -> None:
         super().__init__(config)
         self._listener = listener
         self._ready = ready
-        self._tls = tls
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        # Set the context directly, because uvicorn's options accept a key only as a file.
-        self.config.ssl = self._tls
         asyncio.get_running_loop().set_exception_handler(self._handle_loop_error)
         await super().startup(sockets)
         self._ready.set()

@@ -7,7 +7,10 @@ import contextlib
 import resource
 import socket
 import ssl
+import subprocess
+import sys
 import time
+import tracemalloc
 from collections.abc import Iterator
 
 import pytest
@@ -154,6 +157,41 @@ def test_a_pool_needs_a_new_handshake_only_for_a_new_identity(identity) -> None:
         renewed = evolve(identity, certificate=identity.certificate + b"\n")
         ports = [client_port(current) for current in (identity, evolve(identity), renewed, renewed)]
     assert ports[0] == ports[1] != ports[2] == ports[3]
+
+
+def test_the_server_leaves_the_tls_buffer_of_the_embedding_program_alone() -> None:
+    """This needs a new process, because the tests have imported the server already."""
+    program = f"""
+import ssl
+from asyncio.sslproto import SSLProtocol
+
+before = SSLProtocol.max_size
+from starlette.applications import Starlette
+from etcdmesos.adapters.http.server import HttpServer
+
+HttpServer(Starlette(), "{HOST}", 0, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).start()
+assert SSLProtocol.max_size == before, SSLProtocol.max_size
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=120)
+
+
+@pytest.mark.parametrize("argument", ["tls", "optional_tls"])
+def test_an_idle_tls_connection_takes_much_less_than_asyncios_256_kib(identity, argument) -> None:
+    count = 20
+    app = Starlette(routes=[Route("/", hello)])
+    server = HttpServer(
+        app, HOST, 0, timeouts=LONG_TIMEOUTS, **{argument: identity.server_context()}
+    )
+    server.start()
+    with contextlib.closing(server), contextlib.ExitStack() as stack:
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        for _ in range(count):
+            client = identity.context.wrap_socket(connect(server), server_hostname=HOST)
+            stack.enter_context(client).sendall(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+            assert b"200 OK" in client.recv(65536)
+        allocated, _ = tracemalloc.get_traced_memory()
+    assert allocated / count < 128 * 1024
 
 
 def test_an_unfinished_handshake_is_closed_after_the_request_timeout(identity) -> None:

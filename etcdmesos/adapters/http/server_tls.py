@@ -1,17 +1,30 @@
-"""One port for both HTTP and HTTPS: a client's first byte tells which it speaks."""
+"""The TLS of the HTTP server's connections, on a port for HTTPS or for both HTTP and HTTPS."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
 from asyncio.sslproto import SSLProtocol
-from typing import Any, cast
 
 _TLS_HANDSHAKE = 0x16
 """The first byte of TLS.  No HTTP method starts with it."""
 
 
-class _ProtocolSniffer(asyncio.Protocol):
+class TlsProtocol(SSLProtocol):
+    """asyncio's TLS for one client, with a smaller buffer than the rest of the process uses."""
+
+    max_size = 32 * 1024
+    """The size of the buffer that every connection allocates at once.
+
+    With asyncio's 256 KiB, idle clients would use hundreds of megabytes.  Requests are short, and a
+    TLS record has 16 KiB.
+    """
+
+    def __init__(self, http: asyncio.Protocol, tls: ssl.SSLContext) -> None:
+        super().__init__(asyncio.get_running_loop(), http, tls, None, server_side=True)  # type: ignore[arg-type]
+
+
+class ProtocolSniffer(asyncio.Protocol):
     """Chooses HTTP or TLS by the first byte.  The listener aborts a client that sends nothing."""
 
     def __init__(self, http: asyncio.Protocol, tls: ssl.SSLContext) -> None:
@@ -27,9 +40,7 @@ class _ProtocolSniffer(asyncio.Protocol):
             self._switch_protocol(self._http)
             self._http.data_received(data)
             return
-        # loop.start_tls cannot be given the bytes that were already read.
-        loop = asyncio.get_running_loop()
-        secure = SSLProtocol(loop, self._http, self._tls, None, server_side=True)  # type: ignore[arg-type]
+        secure = TlsProtocol(self._http, self._tls)
         self._switch_protocol(secure)
         while data:
             buffer = secure.get_buffer(len(data))
@@ -40,12 +51,3 @@ class _ProtocolSniffer(asyncio.Protocol):
     def _switch_protocol(self, protocol: asyncio.BaseProtocol) -> None:
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)
-
-
-def with_optional_tls(http: type[asyncio.Protocol], tls: ssl.SSLContext) -> type[asyncio.Protocol]:
-    """Wrap uvicorn's protocol factory `http`, so that it accepts both HTTP and HTTPS."""
-
-    def make(**uvicorn_arguments: Any) -> _ProtocolSniffer:
-        return _ProtocolSniffer(http(**uvicorn_arguments), tls)
-
-    return cast(type[asyncio.Protocol], make)
