@@ -6,12 +6,11 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 
-from etcdmesos.adapters.http.connection import MAX_KEPT_CONNECTIONS
+from etcdmesos.adapters.admin.proxy_connections import MAX_PROXIES
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.proxies import SeenProxy
 from etcdmesos.protocol.proxy_report import decode
 
-MAX_PROXIES = MAX_KEPT_CONNECTIONS
 LISTED_SECONDS = 60.0
 """A proxy is listed for this long after its last request.  It normally asks every 2 s."""
 

@@ -8,8 +8,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from etcdmesos.adapters.admin.posts import Snapshot
+from etcdmesos.adapters.admin.proxy_connections import ProxyConnections
 from etcdmesos.adapters.admin.recent_proxies import RecentProxies
-from etcdmesos.adapters.http.connection import keep_open
 from etcdmesos.adapters.http.server import Text, json_line
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status import report
@@ -31,6 +31,7 @@ class StatsRoute:
     def __init__(self, snapshot: Snapshot, proxies: RecentProxies) -> None:
         self._snapshot = snapshot
         self._proxies = proxies
+        self._connections = ProxyConnections()
         self._body = b""
         self._model: Model | None = None
         self._expires_at = -math.inf
@@ -39,7 +40,7 @@ class StatsRoute:
         """Serve the request, and keep the status report that a proxy sends in a header."""
         header = request.headers.get(proxy_report.HEADER)
         if header and request.client:
-            if not keep_open(request.scope):
+            if not self._connections.keep(request.scope):
                 return Text(_NO_ROOM, 503, {"Retry-After": "16", "Connection": "close"})
             self._proxies.add(header, request.client.host)
         model, now = self._snapshot()

@@ -1,8 +1,8 @@
 """Hosts an ASGI application in its own thread.
 
 `start()` binds the port before it returns, so a wrong address raises an error instead of only being
-logged.  Routes belong to the application.  Client timeouts and the connection limit are in
-`connection.py`.
+logged.  Routes belong to the application.  Client timeouts are in `connection.py`, and the
+connection limit is in `limited_listener.py`.
 """
 
 from __future__ import annotations
@@ -19,13 +19,8 @@ import uvicorn
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse
 from starlette.types import ASGIApp
 
-from etcdmesos.adapters.http.connection import (
-    MAX_KEPT_CONNECTIONS,
-    OUT_OF_RESOURCES,
-    ClientTimeouts,
-    LimitedListener,
-    TimedConnection,
-)
+from etcdmesos.adapters.http.connection import ClientTimeouts, TimedConnection
+from etcdmesos.adapters.http.limited_listener import OUT_OF_RESOURCES, LimitedListener, Refuses
 from etcdmesos.adapters.http.listen_socket import listen
 from etcdmesos.adapters.http.server_tls import ProtocolSniffer, TlsProtocol
 from etcdmesos.adapters.os_errors import os_error_text
@@ -36,6 +31,8 @@ from etcdmesos.uvicorn_end import abort_connections, stop_accepting
 
 log = get_logger(__name__)
 
+_BACKLOG = 3000
+"""So many clients may wait in the kernel.  Thousands can connect at once after a failover."""
 _GRACE_SECONDS = 1.0
 """How long `close()` waits for responses in progress.  It aborts longer ones, such as streams."""
 _CANCEL_SECONDS = 2
@@ -60,6 +57,7 @@ class HttpServer:
         timeouts: ClientTimeouts = API_TIMEOUTS,
         tls: ssl.SSLContext | None = None,
         optional_tls: ssl.SSLContext | None = None,
+        refuses: Refuses | None = None,
     ) -> None:
         """Serve only HTTPS with `tls`, or both HTTP and HTTPS with `optional_tls`."""
         self._optional_tls = optional_tls
@@ -68,6 +66,7 @@ class HttpServer:
         self._port = port
         self._timeouts = timeouts
         self._tls = tls
+        self._refuses = refuses
         self._listener: LimitedListener | None = None
         self._server: _Server | None = None
         self._ready = threading.Event()
@@ -84,7 +83,7 @@ class HttpServer:
         Raises what `listen` raises, and RuntimeError if the application fails to start.
         """
         self._listener = LimitedListener(
-            listen(self._host, self._port), self._timeouts, requires_tls=self._tls is not None
+            listen(self._host, self._port), self._timeouts, self._refuses
         )
         self._port = self._listener.getsockname()[1]
         config = uvicorn.Config(
@@ -92,7 +91,7 @@ class HttpServer:
             http=self._new_protocol,  # type: ignore[arg-type]  # uvicorn only calls the "class"
             loop="asyncio",
             ws="none",
-            backlog=MAX_KEPT_CONNECTIONS,
+            backlog=_BACKLOG,
             timeout_keep_alive=math.ceil(self._timeouts.request),
             access_log=False,
             log_config=None,

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.http.connection import MAX_CONNECTIONS
+from etcdmesos.adapters.http.limited_listener import MAX_CONNECTIONS
 from etcdmesos.adapters.http.own_address import error_class
 from etcdmesos.adapters.processes import programs
 from etcdmesos.adapters.processes.child_process import try_to_listen

@@ -12,6 +12,7 @@ from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import LoadMonitor
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.operations import CheckSettings, Operator
+from etcdmesos.adapters.admin.proxy_connections import refuses_handshake
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.step_log import step_log
 from etcdmesos.adapters.http.server import HttpServer
@@ -88,6 +89,7 @@ class AdminInterface:
             addresses.listen,
             config.admin_port,
             tls=identity.server_context() if identity else None,
+            refuses=refuses_handshake if identity else None,
         )
         server.start()
         resources.callback(server.close)

@@ -15,7 +15,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from etcdmesos.adapters.http.admission import MAX_ADMITTED, MAX_RUNNING, Admission
-from etcdmesos.adapters.http.connection import MAX_CONNECTIONS
+from etcdmesos.adapters.http.limited_listener import MAX_CONNECTIONS
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cli.daemon import raise_open_file_limit
 from tests.adapters.admin.proxy_reports import proxy_header

@@ -5,7 +5,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdmesos.adapters.admin.recent_proxies import LISTED_SECONDS, MAX_PROXIES
+from etcdmesos.adapters.admin.proxy_connections import MAX_PROXIES
+from etcdmesos.adapters.admin.recent_proxies import LISTED_SECONDS
 from etcdmesos.certificates.contents import DAY
 from etcdmesos.cli import ctl
 from etcdmesos.client.admin import Client, ClientConfig

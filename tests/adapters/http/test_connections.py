@@ -20,14 +20,14 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
+from etcdmesos.adapters.admin.proxy_connections import MAX_HANDSHAKES, refuses_handshake
 from etcdmesos.adapters.certificates.authority import Authority, new_authority
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import Limits, request
-from etcdmesos.adapters.http.connection import (
+from etcdmesos.adapters.http.connection import ClientTimeouts
+from etcdmesos.adapters.http.limited_listener import (
     MAX_CONNECTIONS,
-    MAX_HANDSHAKES,
     WARNING_INTERVAL_SECONDS,
-    ClientTimeouts,
     LimitedListener,
 )
 from etcdmesos.adapters.http.pool import Pool
@@ -112,7 +112,7 @@ def test_a_flood_of_handshakes_rejects_only_proxies_and_clients_that_have_discon
     as_proxy = evolve(identity, protocols=("http/1.1", TLS_PROTOCOL))
     with contextlib.ExitStack() as stack:
         listening = socket.create_server((HOST, 0))
-        listener = stack.enter_context(LimitedListener(listening, LONG_TIMEOUTS, requires_tls=True))
+        listener = stack.enter_context(LimitedListener(listening, LONG_TIMEOUTS, refuses_handshake))
         listener.setblocking(False)
 
         def send_client_hello(client_identity: Identity) -> socket.socket:

@@ -24,10 +24,10 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
-from etcdmesos.adapters.http.connection import (
+from etcdmesos.adapters.http.connection import ClientTimeouts
+from etcdmesos.adapters.http.limited_listener import (
     MAX_CONNECTIONS,
     WARNING_INTERVAL_SECONDS,
-    ClientTimeouts,
     LimitedListener,
 )
 from etcdmesos.adapters.http.listen_socket import listen
