@@ -44,8 +44,12 @@ class Direction:
         self._loop.add_reader(source.fileno(), self._receive)
 
     def stop(self) -> None:
-        """Stop for good."""
-        self._block()
+        """Wait for neither socket.  Only `send` arranges to resume afterwards."""
+        if self.blocked:
+            self._loop.remove_writer(self._destination.fileno())
+        elif self._reading:
+            self._loop.remove_reader(self._source.fileno())
+        self.blocked = True
 
     def flush(self) -> None:
         """Send what `on_received` has to add without new data.  If blocked, that happens later."""
@@ -65,20 +69,12 @@ class Direction:
             while data and not self._broken:
                 data = data[self._destination.send(data) :]
         except (BlockingIOError, ssl.SSLWantWriteError):
-            self._block()
+            self.stop()
             self._loop.add_writer(self._destination.fileno(), self._resume, data)
         except OSError:
             self._broken = True  # the destination's last bytes must still go the other way
         else:
             self._on_sent()
-
-    def _block(self) -> None:
-        """Wait for neither socket."""
-        if self.blocked:
-            self._loop.remove_writer(self._destination.fileno())
-        elif self._reading:
-            self._loop.remove_reader(self._source.fileno())
-        self.blocked = True
 
     def _resume(self, data: bytes) -> None:
         """Send the remaining `data`, and resume reading."""
