@@ -17,6 +17,7 @@ import asyncio
 import contextlib
 import hashlib
 import hmac
+import itertools
 import os
 import secrets
 import ssl
@@ -28,7 +29,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import IO
+from typing import IO, Generic, TypeVar
 from urllib.parse import quote
 
 from attrs import frozen
@@ -48,7 +49,7 @@ from etcdmesos.loggers import get_logger
 
 log = get_logger(__name__)
 
-
+_KEY_BYTES = 32
 _CHUNK_BYTES = 1024 * 1024
 """Measured: 3 clients x 27 MB in 0.09 s, where starlette's FileResponse (64 KiB) takes 0.29 s."""
 _COPY_BYTES = 4 * 1024 * 1024
@@ -65,7 +66,7 @@ class _Artifact:
     content: IO[bytes]
 
 
-class ArtifactServer:
+class ArtifactServer(HttpServer):
     """Serves `files`, a map from name to path, on host:port.  Port 0 picks a free port.
 
     The constructor copies them to TMPDIR and hashes them, which takes about 0.05 s for 25 MB.  It
@@ -91,20 +92,11 @@ class ArtifactServer:
         self._artifacts = _copy_artifacts(files)
         route = Route("/{path:path}", self._handle_download, methods=["GET", "HEAD"])
         app = Starlette(routes=[*routes, route])
-        self._server = HttpServer(app, host, port, timeouts=_FETCHER_TIMEOUTS, optional_tls=tls)
-
-    @property
-    def port(self) -> int:
-        """The bound port, or the requested one before `start()`."""
-        return self._server.port
-
-    def start(self) -> None:
-        """Start serving.  Raises BadUsage or Unavailable if the address cannot be bound."""
-        self._server.start()
+        super().__init__(app, host, port, timeouts=_FETCHER_TIMEOUTS, optional_tls=tls)
 
     def close(self) -> None:
         """Stop serving, abort long downloads, and delete the copies.  Returns within 3 s."""
-        self._server.close()
+        super().close()
         for artifact in self._artifacts.values():
             artifact.content.close()
 
@@ -180,9 +172,8 @@ def _copy_artifact(name: str, path: Path) -> _Artifact:
         except OSError as error:
             # tempdir is None if no writable folder was found.
             folder = tempfile.tempdir or "a temporary folder"
-            advice = ": set TMPDIR"
             raise Unavailable(
-                f"cannot copy {path} to {folder}: {os_error_text(error)}{advice}"
+                f"cannot copy {path} to {folder}: {os_error_text(error)}: set TMPDIR"
             ) from error
 
 
@@ -212,17 +203,23 @@ def _copy_and_hash(original: IO[bytes]) -> _Artifact:
         raise
 
 
-KEY_BYTES = 32
-
+_Action = TypeVar("_Action")
 SnapshotOpener = Callable[[], AbstractContextManager[Iterator[bytes]]]
 """Opens a snapshot to be read once, from its first byte to its last.  Raises EtcdMesosError."""
 
 
-@frozen(kw_only=True)
-class _Download:
-    key: str
-    until: float
-    read: SnapshotOpener
+class Ticket(Generic[_Action]):
+    """A random key for a URL, which permits `action` for `seconds`."""
+
+    def __init__(self, action: _Action, seconds: float) -> None:
+        self.action = action
+        self.key = secrets.token_urlsafe(_KEY_BYTES)
+        self._until = time.monotonic() + seconds
+
+    def admits(self, request: Request) -> bool:
+        """Return whether the request's path has the key, and the key has not expired."""
+        key = str(request.path_params["key"]).encode()
+        return hmac.compare_digest(key, self.key.encode()) and time.monotonic() <= self._until
 
 
 class Relay:
@@ -239,7 +236,7 @@ class Relay:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._download: _Download | None = None
+        self._download: Ticket[SnapshotOpener] | None = None
 
     @property
     def route(self) -> Route:
@@ -247,11 +244,10 @@ class Relay:
 
     def publish(self, read: SnapshotOpener, *, seconds: float) -> str:
         """Return a secret path that serves the snapshot for `seconds`.  Earlier paths expire."""
-        key = secrets.token_urlsafe(KEY_BYTES)
-        download = _Download(key=key, until=time.monotonic() + seconds, read=read)
+        download = Ticket(read, seconds)
         with self._lock:
             self._download = download
-        return f"/restore/{key}"
+        return f"/restore/{download.key}"
 
     def revoke(self) -> None:
         """Invalidate the current path, and stop a download that is in progress."""
@@ -259,7 +255,7 @@ class Relay:
             self._download = None
 
     def _stream_while_published(
-        self, download: _Download, blocks: Iterator[bytes]
+        self, download: Ticket[SnapshotOpener], blocks: Iterator[bytes]
     ) -> Iterator[bytes]:
         """Yield `blocks` until `download` is revoked.  Revoke it after the last block.
 
@@ -283,17 +279,12 @@ class Relay:
         """Stream the published backup, if the URL has its secret key and has not expired."""
         with self._lock:
             download = self._download
-        requested_key = str(request.path_params["key"]).encode()
-        if (
-            download is None
-            or not hmac.compare_digest(requested_key, download.key.encode())
-            or time.monotonic() > download.until
-        ):
+        if download is None or not download.admits(request):
             return PlainTextResponse("there is no such backup\n", status_code=404)
         cleanup = contextlib.ExitStack()
         try:
             # Read before the response begins, so that a storage error can still be returned.
-            blocks = await run_in_threadpool(_open_snapshot, cleanup, download)
+            blocks = await run_in_threadpool(_open_snapshot, cleanup, download.action)
         except EtcdMesosError as error:
             return PlainTextResponse(f"{error}\n", status_code=502)
         return _SnapshotResponse(cleanup, self._stream_while_published(download, blocks))
@@ -315,17 +306,12 @@ class _SnapshotResponse(StreamingResponse):
             self._cleanup.close()
 
 
-def _open_snapshot(cleanup: contextlib.ExitStack, download: _Download) -> Iterator[bytes]:
+def _open_snapshot(cleanup: contextlib.ExitStack, read: SnapshotOpener) -> Iterator[bytes]:
     """Open the snapshot, and return its blocks.  Read the first one now, to raise errors early."""
-    blocks = cleanup.enter_context(download.read())
+    blocks = cleanup.enter_context(read())
     try:
         first = next(blocks, b"")
     except BaseException:
         cleanup.close()
         raise
-    return _prepend(first, blocks)
-
-
-def _prepend(first: bytes, rest: Iterator[bytes]) -> Iterator[bytes]:
-    yield first
-    yield from rest
+    return itertools.chain([first], blocks)

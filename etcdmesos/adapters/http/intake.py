@@ -10,19 +10,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hmac
-import secrets
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError, Future
 
-from attrs import field, frozen
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from etcdmesos.adapters.http.artifacts import KEY_BYTES
+from etcdmesos.adapters.http.artifacts import Ticket
 from etcdmesos.adapters.http.connection import LONG_REQUEST
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import get_logger
@@ -44,19 +40,12 @@ class UploadInterrupted(EtcdMesosError):
     """The executor did not send the whole snapshot."""
 
 
-@frozen(kw_only=True)
-class _ExpectedUpload:
-    key: str = field(repr=False)
-    until: float
-    receive: Receiver
-
-
 class Intake:
     """Expects one snapshot at a time.  May be used from any thread."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._expected: _ExpectedUpload | None = None
+        self._expected: Ticket[Receiver] | None = None
 
     @property
     def route(self) -> Route:
@@ -64,28 +53,26 @@ class Intake:
 
     def expect_upload(self, receive: Receiver, *, seconds: float) -> str:
         """Return a secret path that accepts one upload within `seconds`.  Earlier paths expire."""
-        key = secrets.token_urlsafe(KEY_BYTES)
+        ticket = Ticket(receive, seconds)
         with self._lock:
-            self._expected = _ExpectedUpload(
-                key=key, until=time.monotonic() + seconds, receive=receive
-            )
-        return f"/backup/{key}"
+            self._expected = ticket
+        return f"/backup/{ticket.key}"
 
-    def _claim(self, key: str) -> Receiver | None:
-        """Use up `key`, and return its receiver.  Returns None if the key is wrong or expired."""
+    def _claim(self, request: Request) -> Receiver | None:
+        """Use up the request's key, and return its receiver, or None if it is wrong or expired."""
         with self._lock:
             expected = self._expected
-            if expected is None or not hmac.compare_digest(key.encode(), expected.key.encode()):
+            if expected is None or not expected.admits(request):
                 return None
             self._expected = None
-        return expected.receive if time.monotonic() <= expected.until else None
+        return expected.action
 
     async def _handle_upload(self, request: Request) -> Response:
         """Pass an executor's snapshot to the receiver that waits for the URL's secret key."""
         size = request.headers.get("content-length", "")
         if not size.isdecimal():
             return PlainTextResponse("Content-Length is required\n", status_code=411)
-        receive = self._claim(str(request.path_params["key"]))
+        receive = self._claim(request)
         if receive is None:
             return PlainTextResponse("no such backup is expected\n", status_code=404)
         if request.url.scheme != "https":
