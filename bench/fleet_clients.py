@@ -19,9 +19,9 @@ from attrs import define, fields
 from disruption_clusters import LIMIT_SECONDS, SIZE
 from disruption_deployment import ADMIN, DeployedCluster
 
-from etcdmesos.locator.master_schedule import with_jitter
 from etcdmesos.protocol import proxy_report
 from etcdmesos.proxy.model import Settings
+from etcdmesos.statemachine.asking import with_jitter
 
 BUSY_PAUSE_SECONDS = 1.0
 _TIMEOUT_SECONDS = 2.0

@@ -31,7 +31,7 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.mesos.tasks import TaskState
-from etcdmesos.statemachine.asking import deterministic_jitter
+from etcdmesos.statemachine.asking import deterministic_jitter, with_jitter
 
 
 def plan_connections(context: Context) -> Context:
@@ -165,15 +165,15 @@ def _read_state_with_backoff(
     if context.now < due_at:
         return context.wake_by(due_at)
     wait = min(mesos.read_state_wait * 2 or settings.reconcile_first, max_wait)
-    delay = wait if wait <= settings.reconcile_most else with_jitter(context.model, wait)
+    delay = wait if wait <= settings.reconcile_most else staggered(context.model, wait)
     updated = evolve(mesos, read_state_at=context.now + delay, read_state_wait=wait)
     return context.update(mesos=updated).ask(command)
 
 
-def with_jitter(model: Model, seconds: float) -> float:
+def staggered(model: Model, seconds: float) -> float:
     """Shorten a wait by up to a quarter, so that clusters do not poll the master together."""
-    record = model.record
-    return seconds - deterministic_jitter(seconds / 4, record.framework_name, record.epoch, seconds)
+    random = deterministic_jitter(1.0, model.record.framework_name, model.record.epoch, seconds)
+    return with_jitter(seconds, random, shares=(1.0, 0.75))
 
 
 def _may_have_been_replaced(model: Model) -> bool:

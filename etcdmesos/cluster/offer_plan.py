@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.connections import with_jitter
+from etcdmesos.cluster.connections import staggered
 from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.leftovers.room import (
     former_members_using_capacity,
@@ -141,7 +141,7 @@ def _diagnosis_delay(model: Model, reads: int) -> float:
     """Return how long to wait for an offer before reading the agents, after `reads` such reads."""
     if not reads:
         return FIRST_DIAGNOSIS_SECONDS
-    return with_jitter(model, exponential_backoff(*DIAGNOSIS_BACKOFF_SECONDS, reads))
+    return staggered(model, exponential_backoff(*DIAGNOSIS_BACKOFF_SECONDS, reads))
 
 
 def _new_member_needs_offers(model: Model, now: float) -> bool:

@@ -11,6 +11,8 @@ from collections.abc import Callable
 
 from attrs import define
 
+from etcdmesos.statemachine.asking import with_jitter
+
 FIRST_MASTER_INTERVAL = 1.0
 """Seconds between the first two reads of the master.  The interval then doubles."""
 MAX_MASTER_INTERVAL = 30.0
@@ -22,11 +24,6 @@ AGENTS_PER_SECOND = 20
 
 Random = Callable[[], float]
 """Returns a number between 0 and 1."""
-
-
-def with_jitter(seconds: float, random: float) -> float:
-    """Return a time between half of `seconds` and one and a half times that."""
-    return seconds * (0.5 + random)
 
 
 @define

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from attrs import define, field, frozen
 
-from etcdmesos.locator.master_schedule import Random, with_jitter
-from etcdmesos.statemachine.asking import exponential_backoff
+from etcdmesos.locator.master_schedule import Random
+from etcdmesos.statemachine.asking import exponential_backoff, with_jitter
 
 FIRST_RETRY_SECONDS = 1.0
 MAX_RETRY_SECONDS = 2.0

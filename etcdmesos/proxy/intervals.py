@@ -6,11 +6,10 @@ checks often only what its clients use, and hurries only while one of them waits
 
 from __future__ import annotations
 
-from etcdmesos.locator.master_schedule import with_jitter
 from etcdmesos.proxy import leader_changes, routing
 from etcdmesos.proxy.model import Demand, FrontKind, Model
 from etcdmesos.proxy.routing import Endpoint, Hold
-from etcdmesos.statemachine.asking import exponential_backoff
+from etcdmesos.statemachine.asking import exponential_backoff, with_jitter
 
 _LOOKUPS_PER_DOUBLING = 4
 _BACKOFF_SHARE = 0.2

@@ -202,6 +202,11 @@ def exponential_backoff(first: float, most: float, failures: int) -> float:
     return min(most, first * 2.0 ** min(failures - 1, MAX_DOUBLINGS))
 
 
+def with_jitter(seconds: float, random: float, shares: tuple[float, float] = (0.5, 1.5)) -> float:
+    """Return a share of `seconds` between the two `shares`, chosen by `random` from 0 to 1."""
+    return seconds * (shares[0] + (shares[1] - shares[0]) * random)
+
+
 def deterministic_jitter(most: float, *names: object) -> float:
     """Return a pseudo-random delay between 0 and `most` that depends only on `names`.
 
