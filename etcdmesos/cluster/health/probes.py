@@ -16,6 +16,7 @@ from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.mesos.tasks import TaskState
+from etcdmesos.statemachine.asking import with_jitter
 
 FAST_LEARNER_PROBE_SECONDS = 10.0
 """A learner is probed most often for this many seconds.  A slower learner has much to copy."""
@@ -201,15 +202,16 @@ def _next_round_at(now: float, interval: float, jitter: float) -> float:
     it runs, so each round is delayed by a different share of `interval`, up to `jitter`.
     """
 
-    def with_jitter(multiple: float) -> float:
+    def round_at(multiple: float) -> float:
         """Return the start of the round at `multiple`: that time plus a pseudo-random delay."""
         # The fractional parts of the golden ratio's multiples are spread evenly from 0 to 1.
-        return multiple + interval * jitter * (round(multiple / interval) * GOLDEN_RATIO % 1)
+        random = round(multiple / interval) * GOLDEN_RATIO % 1
+        return multiple + with_jitter(interval, random, shares=(0.0, jitter))
 
-    current_round_at = with_jitter(now // interval * interval)
+    current_round_at = round_at(now // interval * interval)
     if current_round_at > now:
         return current_round_at
-    return with_jitter(next_multiple_of_interval(now, interval))
+    return round_at(next_multiple_of_interval(now, interval))
 
 
 def next_multiple_of_interval(now: float, interval: float) -> float:
