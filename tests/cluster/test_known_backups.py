@@ -3,6 +3,7 @@
 import pytest
 from attrs import evolve
 
+from etcdmesos.backups.manifest import MISSING_AT_TARGET, MissingBackup
 from etcdmesos.backups.retention import Keep, Retention
 from etcdmesos.cluster.queries.protections import effective_protections, missing_flags
 from etcdmesos.cluster.safety.gate import expired_backups
@@ -10,6 +11,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import CatalogueRead
 from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, to_manifest
 from etcdmesos.cluster.state.settings import ReseedPolicy
+from etcdmesos.statemachine.step import CommandFailed
 from tests.cluster import backed_up
 from tests.cluster.earlier_cluster import EARLIER_ORIGIN, OWN_FRAMEWORK
 from tests.cluster.setups import stage_after
@@ -113,6 +115,24 @@ def test_a_new_backup_url_is_named_as_the_reason_for_a_missing_backup():
     findings = stage.play(f"{RESTART}\ntick 1\ncatalogue\nfindings")
     assert f"which has changed from {former.target}" in findings
     assert "mounted" not in findings
+
+
+@pytest.mark.parametrize(
+    ("new_target", "explanation"),
+    [("", "which may not be mounted"), ("s3://new", "which has changed from")],
+)
+def test_a_failed_check_names_the_likely_reason_for_a_missing_backup(new_target, explanation):
+    """The operator restores the latest backup, and the adapter does not find it at the target."""
+    stage = stage_after("given healthy backups=yes\ncatalogue 60@150")
+    former = stage.settings.backups
+    target = new_target or former.target
+    stage.settings = evolve(stage.settings, backups=evolve(former, target=target))
+    stage.play(f"{RESTART}\ncatalogue\nfailed etcd-1 etcd-2 etcd-3\nrestore\ntick 1")
+    check = stage.model.under_way(c.CheckBackup)
+    reason = f"{check.expected} {MISSING_AT_TARGET}"
+    stage.feed(CommandFailed(command=check, reason=reason, error_type=MissingBackup))
+    assert f"{backed_up.name_at(60)} is " in stage.stored.restore.failure
+    assert explanation in stage.stored.restore.failure
 
 
 def test_an_automatic_restore_waits_if_the_newest_known_backup_is_missing():

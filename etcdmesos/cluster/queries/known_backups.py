@@ -7,6 +7,7 @@ from etcdmesos.backups.manifest import (
     SNAPSHOT_SUFFIX,
     Catalogue,
     Manifest,
+    MissingBackup,
     is_backup_name,
     origin_in,
     origin_of,
@@ -19,6 +20,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
 from etcdmesos.cluster.state.target_notes import backup_notes_of
+from etcdmesos.statemachine.step import Event
 
 
 def describe_missing_backup(model: Model) -> str:
@@ -51,6 +53,16 @@ def has_other_target(model: Model) -> bool:
     """Return whether this scheduler's backup target differs from the one in the record."""
     saved, own = model.record.protections, Protections.of(model.settings)
     return bool(saved.target) and (saved.target, saved.s3_endpoint) != (own.target, own.s3_endpoint)
+
+
+def describe_read_failure(model: Model, failure: Event, expected: str) -> str:
+    """Return why a read failed that required the backup `expected` to be at the target.
+
+    The adapter does not know that the target has changed, so it cannot explain a missing backup.
+    """
+    if issubclass(getattr(failure, "error_type", Exception), MissingBackup):
+        return f"{expected} {describe_absence(model)}"
+    return getattr(failure, "reason", "")
 
 
 def has_no_backup(model: Model) -> bool:

@@ -13,6 +13,7 @@ from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.decisions import decide
+from etcdmesos.cluster.queries.known_backups import describe_read_failure
 from etcdmesos.cluster.queries.recovery_attempt import members_not_stopped
 from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
 from etcdmesos.cluster.reseed.decisions import (
@@ -132,12 +133,14 @@ def handle_changes_found(context: Context) -> Context:
     return context.update(log_search=search)
 
 
-def handle_log_search_failure(context: Context, _command: c.Command) -> Context:
+def handle_log_search_failure(context: Context, command: c.Command) -> Context:
     """Remember why the change log at the backup target could not be read."""
     search = change_log.last_search(context.model) or change_log.failed_search(context.model)
     if search is None:
         return context
-    return context.update(log_search=evolve(search, failure=getattr(context.event, "reason", "")))
+    assert isinstance(command, c.FindStoredChanges)
+    failure = describe_read_failure(context.model, context.event, command.expected)
+    return context.update(log_search=evolve(search, failure=failure))
 
 
 def publish_changes(context: Context) -> Context:

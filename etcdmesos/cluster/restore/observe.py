@@ -9,6 +9,7 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import MissingBackup, NoKey
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.queries.known_backups import describe_read_failure
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import newer
 from etcdmesos.cluster.restore import decisions as d
@@ -105,10 +106,11 @@ def _point_to_fetch(context: Context) -> RestorePoint | None:
 
 def handle_restore_command_failure(context: Context, command: c.Command) -> Context:
     """Handle the failure to verify a backup, or to offer it to a member for download."""
-    reason = getattr(context.event, "reason", "")
     if isinstance(command, c.CheckBackup):
+        reason = describe_read_failure(context.model, context.event, command.expected)
         return _handle_unchecked_backup(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
+        reason = getattr(context.event, "reason", "")
         retry_delay = context.model.settings.restore.again_first
         retry_at = context.now + retry_delay
         view = evolve(context.model.restore_view, retry_at=retry_at, failure=reason)
