@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from etcdmesos import flags as f
 from etcdmesos.certificates.contents import (
@@ -24,15 +23,13 @@ from etcdmesos.certificates.contents import (
 )
 from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.statemachine.file_sync import replacing, sync, sync_if_possible
+from etcdmesos.statemachine.file_sync import creating, replacing, sync_if_possible
 from etcdmesos.units import YEAR_10000, iso
 
-from .output import Line, Output
+from .output import Line, Output, Values
 
 if TYPE_CHECKING:
     from etcdmesos.adapters.certificates.authority import IssuedCertificate
-
-Values = Mapping[str, Any]
 
 CA_FILE_FLAGS = f.group(
     "Files of the CA",
@@ -184,16 +181,9 @@ def _copy_owner(source: Path, target: Path) -> None:
 def _create_file(path: Path, content: bytes, mode: int) -> None:
     """Write a new file that has permissions `mode` from its creation.  Raises BadUsage."""
     try:
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+        with creating(path, mode) as file:
+            file.write(content)
     except FileExistsError:
         raise BadUsage(f"{path} exists: remove it, or choose another directory") from None
     except OSError as error:
-        raise BadUsage(f"{path} cannot be written: {error.strerror}") from None
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-        sync(path)
-        sync_if_possible(path.parent)
-    except OSError as error:
-        path.unlink()
         raise BadUsage(f"{path} cannot be written: {error.strerror}") from None

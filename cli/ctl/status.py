@@ -16,10 +16,8 @@ from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.units import without_seconds
 
-from .output import Line, Output
+from .output import Line, Output, Values
 from .overview import Status, format_bytes, member_table, overview, stable_lines
-
-Values = Mapping[str, Any]
 
 MEMBER_COLUMNS = {
     "NAME": "name",

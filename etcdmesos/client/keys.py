@@ -12,7 +12,7 @@ from typing import Self
 
 from attrs import frozen
 
-from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, identity_from_files
+from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError
 from etcdmesos.adapters.etcd.keys import KeyClient
@@ -157,8 +157,6 @@ def _temporary_identity(config: KeysConfig) -> IdentityProvider:
     from etcdmesos.adapters.certificates.authority import Authority  # slow to import
 
     authority = Authority.read(config.ca_cert_file, config.ca_key_file)
-    issued = authority.issue(client_contents("etcd-mesos-ctl", time.time(), DAY))  # noqa: TID251
-    identity = Identity(
-        authorities=authority.certificates, certificate=issued.certificate, key=issued.key
-    )
+    contents = client_contents("etcd-mesos-ctl", time.time(), DAY)  # noqa: TID251
+    identity = authority.issue_identity(contents)
     return lambda: identity

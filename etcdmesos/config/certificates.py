@@ -139,9 +139,6 @@ def admin_identity(authority: Authority, listen: str, advertised: str) -> Identi
         raise BadUsage(
             f"-admin-tls: the CA in -ca-cert-file is not allowed to sign for {advertised}: {error}"
         ) from None
-    issued = authority.issue(
+    return authority.issue_identity(
         authority.without_forbidden_names(contents(hosts=(listen, advertised, *local_names)))
-    )
-    return Identity(
-        authorities=authority.certificates, certificate=issued.certificate, key=issued.key
     )

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from etcdmesos.deployment.account import Account
 from etcdmesos.errors import BadUsage
-from etcdmesos.statemachine.file_sync import sync_if_possible
+from etcdmesos.statemachine.file_sync import creating, sync_if_possible
 
 
 class NewFiles:
@@ -33,16 +33,12 @@ class NewFiles:
 
     def create_file(self, path: Path, content: bytes, *, private: bool = False) -> None:
         """Create a file.  Only the services' user account can read a `private` one."""
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        self._undo.callback(_remove, path.unlink)
-        with open(descriptor, "wb") as file:
-            os.fchmod(descriptor, 0o600 if private else 0o644)
+        with creating(path, 0o600) as file:
+            os.fchmod(file.fileno(), 0o600 if private else 0o644)
             if private:
                 self._chown_to_account(path)
             file.write(content)
-            file.flush()
-            os.fsync(descriptor)
-        sync_if_possible(path.parent)
+        self._undo.callback(_remove, path.unlink)
         self.files.append(path)
 
     def _chown_to_account(self, path: Path) -> None:

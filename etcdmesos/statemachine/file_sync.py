@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 
 def sync(path: Path) -> None:
@@ -45,6 +46,25 @@ def make_folder(folder: Path, mode: int = 0o777) -> None:
         make_folder(folder.parent, mode)
         folder.mkdir(mode=mode, exist_ok=True)
         sync_if_possible(folder.parent)
+
+
+@contextmanager
+def creating(path: Path, mode: int) -> Iterator[BinaryIO]:
+    """Yield a new file that has `mode` from its creation, and then sync it and its folder.
+
+    An existing file is never replaced.  After an error, no partial file remains.
+    """
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    try:
+        with open(descriptor, "wb") as file:
+            yield file
+            file.flush()
+            os.fsync(descriptor)
+        sync_if_possible(path.parent)
+    except BaseException:
+        with suppress(OSError):
+            path.unlink()
+        raise
 
 
 @contextmanager

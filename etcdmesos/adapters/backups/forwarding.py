@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from functools import partial
 
 from attrs import evolve, frozen
 
@@ -151,20 +152,13 @@ class _Upload:
         ciphertext_hash = hashlib.sha256()
         received = self._hashed_blocks(blocks, snapshot.update)
         limits = Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic())
+        upload = partial(send, raise_if_cancelled=self._raise_if_cancelled)
         if not self._recipients:
-            etags = send(
-                received,
-                size,
-                self.upload_target,
-                limits,
-                raise_if_cancelled=self._raise_if_cancelled,
-            )
+            etags = upload(received, size, self.upload_target, limits)
             return _UploadResult(snapshot=snapshot, encryption=None, tags=etags)
         length, ciphertext = age.encrypt(received, size, self._recipients)
         sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
-        etags = send(
-            sent, length, self.upload_target, limits, raise_if_cancelled=self._raise_if_cancelled
-        )
+        etags = upload(sent, length, self.upload_target, limits)
         encryption = Encryption(
             recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
         )

@@ -204,6 +204,13 @@ class Authority:
             certificate=self.sign(public_pem(key), contents), key=private_pem(key)
         )
 
+    def issue_identity(self, contents: CertificateContents) -> Identity:
+        """Issue a key and a certificate, as a TLS identity that trusts this CA."""
+        issued = self.issue(contents)
+        return Identity(
+            authorities=self.certificates, certificate=issued.certificate, key=issued.key
+        )
+
     def check_accepted(self, contents: CertificateContents) -> None:
         """Check that members would accept such a certificate, from a server and from a client.
 
@@ -463,10 +470,7 @@ def trial_identity_issuer(authority: Authority, framework: str) -> TrialIdentity
             now=now,
             lifetime=CLOCK_SKEW_SECONDS,
         )
-        issued = authority.issue(_permitted_member_contents(authority, contents))
-        return Identity(
-            authorities=authority.certificates, certificate=issued.certificate, key=issued.key
-        )
+        return authority.issue_identity(_permitted_member_contents(authority, contents))
 
     return issue_for
 
