@@ -27,12 +27,12 @@ class ControlServer:
         self, port: int, overview: Callable[[], Awaitable[Json]], actions: Mapping[str, Action]
     ) -> None:
         """Serve each of `actions` at /control/<path>, and `overview` at /control/agents."""
-        self._overview = overview
+        self._describe = overview
         endpoints = Endpoints("/control")
         self._listener = Listener("127.0.0.1", port, endpoints)
         for path, action in actions.items():
             endpoints.add(path, self._handler(action))
-        endpoints.add("/agents", self._agents)
+        endpoints.add("/agents", self._get_agents)
 
     @property
     def port(self) -> int:
@@ -61,8 +61,8 @@ class ControlServer:
 
         return handle
 
-    async def _agents(self, request: Request) -> Response:
-        return json_response(request, await self._overview())
+    async def _get_agents(self, request: Request) -> Response:
+        return json_response(request, await self._describe())
 
 
 def requested_agent(body: Json, aliases_by_name: Mapping[str, set[str]]) -> str:

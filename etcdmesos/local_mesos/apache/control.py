@@ -25,7 +25,7 @@ from etcdmesos.local_mesos.options import PORTS_PER_AGENT, Options
 _HTTP_TIMEOUT_SECONDS = 2.0
 
 
-class Control:
+class Control(ControlServer):
     """The control listener of one master and its agents."""
 
     def __init__(self, mesos: ApacheMesos, contenders: MasterElection | None, port: int) -> None:
@@ -53,13 +53,7 @@ class Control:
             "/messages/clear": _reject_unsupported,
             "/offers/rescind": _reject_unsupported,
         }
-        self._server = ControlServer(port, self._overview, actions)
-        self.start, self.stop = self._server.start, self._server.stop
-
-    @property
-    def port(self) -> int:
-        """Return the port of the control API."""
-        return self._server.port
+        super().__init__(port, self._overview, actions)
 
     async def _overview(self) -> Json:
         """Return the body of /control/agents.  Message faults are unsupported, so it lists none."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _DIRECTIONS: tuple[Direction, ...] = ("to_agent", "to_master", "to_scheduler")
 
 
-class Control:
+class Control(ControlServer):
     """The control listener of one embedded Mesos."""
 
     def __init__(self, mesos: EmbeddedMesos, port: int) -> None:
@@ -39,20 +39,7 @@ class Control:
             "/messages/clear": self._clear,
             "/offers/rescind": self._rescind,
         }
-        self._server = ControlServer(port, self._overview, actions)
-
-    async def start(self) -> None:
-        """Start serving the control API."""
-        await self._server.start()
-
-    async def stop(self) -> None:
-        """Stop serving the control API."""
-        await self._server.stop()
-
-    @property
-    def port(self) -> int:
-        """Return the port of the control API."""
-        return self._server.port
+        super().__init__(port, self._overview, actions)
 
     async def _overview(self) -> Json:
         """Describe the master, the agents, and the pending rules that drop or delay messages."""
