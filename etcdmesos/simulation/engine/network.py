@@ -19,6 +19,7 @@ from attrs import define, field
 
 from etcdmesos.simulation.engine.clock import Clock, Timer
 from etcdmesos.simulation.judging import ImpossibleWorld
+from etcdmesos.statemachine.step import Command, CommandFailed, CommandUnknown, Event
 
 __all__ = ["CallFailure", "Exchange", "Fate", "Listener", "Message", "Network", "address_of"]
 
@@ -37,6 +38,12 @@ class CallFailure(enum.Enum):
     """The server process died.  The request may have taken effect."""
     NO_ANSWER = "no answer"
     """The response timed out.  The request may have taken effect, or may still do so."""
+
+    def outcome_of(self, command: Command) -> Event:
+        """Return the event that reports this failure of the call that sent `command`."""
+        never_sent = self in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
+        outcome = CommandFailed if never_sent else CommandUnknown
+        return outcome(command=command, reason=self.value)
 
 
 class Message(enum.Enum):

@@ -48,8 +48,6 @@ from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
-    CommandFailed,
-    CommandUnknown,
     Event,
     Step,
     TimerFired,
@@ -517,9 +515,7 @@ class _NetworkPort:
         if call.fault:
             response = (call.fault.outcome(call.command),)
         elif isinstance(response, CallFailure):
-            never_sent = response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION)
-            outcome = CommandFailed if never_sent else CommandUnknown
-            response = (outcome(command=call.command, reason=response.value),)
+            response = (response.outcome_of(call.command),)
         for event in response:
             self._clock.run(self._post, event)
 

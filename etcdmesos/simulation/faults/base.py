@@ -88,6 +88,13 @@ class NeedsServingEtcd:
         return any(process.ready for process in world.etcd.processes)
 
 
+class NeedsSchedulerAndThreeExecutors:
+    """The fault is possible while a scheduler and at least three executors run."""
+
+    def available(self, world: World) -> bool:
+        return world.scheduler.running and len(world.executors.running) > 2
+
+
 def cut_links(
     world: World, links: Iterable[tuple[str, str]], *, one_way: bool = False
 ) -> Callable[[], None]:

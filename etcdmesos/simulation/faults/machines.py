@@ -23,12 +23,16 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-@frozen(kw_only=True)
-class AgentRestarted(Fault):
-    """One Mesos agent is killed, and restarts after `seconds`.  Its executors keep running."""
+class _NeedsRunningAgent:
+    """The fault is possible while an agent runs, and is not frozen."""
 
     def available(self, world: World) -> bool:
         return bool(_running_agents(world))
+
+
+@frozen(kw_only=True)
+class AgentRestarted(_NeedsRunningAgent, Fault):
+    """One Mesos agent is killed, and restarts after `seconds`.  Its executors keep running."""
 
     def inject(self, world: World) -> None:
         agent = chosen(_running_agents(world), self.pick)
@@ -37,11 +41,8 @@ class AgentRestarted(Fault):
 
 
 @frozen(kw_only=True)
-class AgentPaused(Fault):
+class AgentPaused(_NeedsRunningAgent, Fault):
     """One Mesos agent is frozen.  Its executors keep running."""
-
-    def available(self, world: World) -> bool:
-        return bool(_running_agents(world))
 
     def inject(self, world: World) -> None:
         agent = chosen(_running_agents(world), self.pick)
@@ -50,12 +51,9 @@ class AgentPaused(Fault):
 
 
 @frozen(kw_only=True)
-class AgentLeaves(Fault):
+class AgentLeaves(_NeedsRunningAgent, Fault):
     """One Mesos agent gets SIGUSR1, so it unregisters and stops its executors.  It returns with a
     new ID."""
-
-    def available(self, world: World) -> bool:
-        return bool(_running_agents(world))
 
     def inject(self, world: World) -> None:
         agent = chosen(_running_agents(world), self.pick)

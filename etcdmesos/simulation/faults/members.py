@@ -15,6 +15,7 @@ from etcdmesos.simulation.faults.base import (
     NeedsAgent,
     NeedsExecutor,
     NeedsScheduler,
+    NeedsSchedulerAndThreeExecutors,
     chosen,
     cut_links,
 )
@@ -269,12 +270,9 @@ def is_voter(etcd: EtcdProcess) -> bool:
 
 
 @frozen(kw_only=True)
-class VoterDiesAtChange(Fault):
+class VoterDiesAtChange(NeedsSchedulerAndThreeExecutors, Fault):
     """When the scheduler requests one of its next membership changes, another voter's container is
     killed."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Kill another voter just after a random one of the next three membership changes."""

@@ -15,12 +15,16 @@ if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 
 
-@frozen(kw_only=True)
-class WayCut(Fault):
-    """Traffic between any two machines is blocked, in one direction or both."""
+class _NeedsLink:
+    """The fault is possible if the network has at least two endpoints."""
 
     def available(self, world: World) -> bool:
         return len(world.network.endpoints) > 1
+
+
+@frozen(kw_only=True)
+class WayCut(_NeedsLink, Fault):
+    """Traffic between any two machines is blocked, in one direction or both."""
 
     def inject(self, world: World) -> None:
         """Cut the link between two random machines; one time in three, in one direction only."""
@@ -29,11 +33,8 @@ class WayCut(Fault):
 
 
 @frozen(kw_only=True)
-class PartyIsolated(Fault):
+class PartyIsolated(_NeedsLink, Fault):
     """Any one machine is cut off from all others."""
-
-    def available(self, world: World) -> bool:
-        return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
         network = world.network
@@ -80,11 +81,8 @@ class AgentsSplit(Fault):
 
 
 @frozen(kw_only=True)
-class LinkSlow(Fault):
+class LinkSlow(_NeedsLink, Fault):
     """Messages between any two machines take 0.1 to 2 s longer."""
-
-    def available(self, world: World) -> bool:
-        return len(world.network.endpoints) > 1
 
     def inject(self, world: World) -> None:
         """Add 0.1 to 2 s of latency between two random machines for `seconds`."""

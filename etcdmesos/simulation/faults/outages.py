@@ -8,7 +8,12 @@ from typing import TYPE_CHECKING
 from attrs import frozen
 
 from etcdmesos.protocol import orders
-from etcdmesos.simulation.faults.base import Fault, chosen, on_executor_command
+from etcdmesos.simulation.faults.base import (
+    Fault,
+    NeedsSchedulerAndThreeExecutors,
+    chosen,
+    on_executor_command,
+)
 from etcdmesos.simulation.faults.majorities import (
     hosts_with_executors,
     kill_majority,
@@ -44,15 +49,12 @@ class LongOutage(Fault):
 
 
 @frozen(kw_only=True)
-class OutageWhileSeeding(Fault):
+class OutageWhileSeeding(NeedsSchedulerAndThreeExecutors, Fault):
     """A majority is killed, or sometimes all containers if there are backups.  Just after the
     command that starts the seed member, the Mesos master or ZooKeeper is down for 200 s plus
     `seconds`."""
 
     group = "outages"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Force a reseed or restore, and stop Mesos or ZooKeeper as the new cluster starts."""

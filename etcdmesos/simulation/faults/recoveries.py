@@ -12,6 +12,7 @@ from etcdmesos.protocol import orders
 from etcdmesos.simulation.faults.base import (
     FAILURES,
     Fault,
+    NeedsSchedulerAndThreeExecutors,
     cause_failure,
     chosen,
     cut_links,
@@ -45,16 +46,20 @@ RESEED_COMMANDS = (
 # Reseeds
 
 
+class _NeedsSchedulerWithBackups:
+    """The fault is possible while a scheduler runs, in a world with backups."""
+
+    def available(self, world: World) -> bool:
+        return world.storage is not None and world.scheduler.running
+
+
 @frozen(kw_only=True)
-class HitAtOrder(Fault):
+class HitAtOrder(NeedsSchedulerAndThreeExecutors, Fault):
     """A majority is killed.  Just after one command of the reseed, the scheduler, the receiving
     executor, its etcd or its agent is killed.  Alternatively the executor is frozen, or its disk is
     full."""
 
     group = "quorum"
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and len(world.executors.running) > 2
 
     def inject(self, world: World) -> None:
         """Force a reseed, and cause a random failure just after a random one of its commands."""
@@ -205,15 +210,12 @@ class EverybodyKilled(Fault):
 
 
 @frozen(kw_only=True)
-class HitDuringRestore(Fault):
+class HitDuringRestore(_NeedsSchedulerWithBackups, Fault):
     """All containers are killed.  At one step of the restore, the scheduler, the restoring
     executor, its etcd or its agent is killed.  Alternatively the executor is frozen, or its disk is
     full."""
 
     group = "restores"
-
-    def available(self, world: World) -> bool:
-        return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Force a restore, and cause a random failure just after a random one of its stages."""
@@ -233,15 +235,12 @@ class HitDuringRestore(Fault):
 
 
 @frozen(kw_only=True)
-class TargetFailsRestore(Fault):
+class TargetFailsRestore(_NeedsSchedulerWithBackups, Fault):
     """All containers are killed.  At one step of the restore, the backup target rejects requests,
     stalls, drops connections or is unreachable.  Alternatively the agents cannot reach the
     schedulers.  This lasts twice `seconds`."""
 
     group = "restores"
-
-    def available(self, world: World) -> bool:
-        return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Force a restore, and at a random stage disrupt the backup storage or the network."""
@@ -435,14 +434,11 @@ class TargetOutOfReach(Fault):
 
 
 @frozen(kw_only=True)
-class HitDuringBackup(Fault):
+class HitDuringBackup(_NeedsSchedulerWithBackups, Fault):
     """The operator requests a backup.  While it is uploaded or verified, the scheduler, the
     executor, its etcd or its agent is killed, or the executor is frozen."""
 
     group = "backups"
-
-    def available(self, world: World) -> bool:
-        return world.storage is not None and world.scheduler.running
 
     def inject(self, world: World) -> None:
         """Request a backup, and cause a random failure during its upload or verification."""

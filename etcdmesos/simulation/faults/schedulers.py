@@ -29,6 +29,13 @@ MASTER, _ = MASTER_ADDRESS
 ZOOKEEPER, _ = ZOOKEEPER_ADDRESS
 
 
+class _NeedsUnpausedScheduler:
+    """The fault is possible while the scheduler runs, and is not frozen."""
+
+    def available(self, world: World) -> bool:
+        return world.scheduler.running and not world.scheduler.paused
+
+
 @frozen(kw_only=True)
 class SchedulerKilled(NeedsScheduler, Fault):
     """The scheduler is killed.  Its supervisor restarts it."""
@@ -113,23 +120,17 @@ class SchedulerCrashesAtSave(NeedsScheduler, Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerStopped(Fault):
+class SchedulerStopped(_NeedsUnpausedScheduler, Fault):
     """The scheduler gets SIGTERM, and exits.  Its supervisor restarts it."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and not world.scheduler.paused
 
     def inject(self, world: World) -> None:
         world.scheduler.stop()
 
 
 @frozen(kw_only=True)
-class SchedulerPaused(Fault):
+class SchedulerPaused(_NeedsUnpausedScheduler, Fault):
     """The scheduler is frozen.  When it resumes, it sees time jump, and gets all queued events at
     once."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and not world.scheduler.paused
 
     def inject(self, world: World) -> None:
         scheduler = world.scheduler
@@ -138,11 +139,8 @@ class SchedulerPaused(Fault):
 
 
 @frozen(kw_only=True)
-class SchedulerStoodStill(Fault):
+class SchedulerStoodStill(_NeedsUnpausedScheduler, Fault):
     """The scheduler is frozen for a minute plus `seconds`, so a standby can take over."""
-
-    def available(self, world: World) -> bool:
-        return world.scheduler.running and not world.scheduler.paused
 
     def inject(self, world: World) -> None:
         """Freeze the scheduler for over a minute, so that a standby can take over."""

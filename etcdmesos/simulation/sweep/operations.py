@@ -92,7 +92,7 @@ def _restore_at(world: World) -> None:
     world.operator.restore(over_living=True, at=at)
 
 
-def _restore_over_running_cluster(world: World) -> None:
+def restore_over_running_cluster(world: World) -> None:
     """Restore the newest backup over the running cluster."""
     world.operator.restore(world.operator.restorable_backups()[-1].name, over_living=True)
 
@@ -101,11 +101,11 @@ def _move_out(world: World) -> None:
     """Finish the adoption of the external cluster, and then start to move out again."""
     assert world.outsiders is not None
     world.outsiders.move_in()
-    world.clock.run_while(lambda: _record(world).move is not None, world.clock.now + 600.0)
+    world.clock.run_while(lambda: saved_record(world).move is not None, world.clock.now + 600.0)
     world.outsiders.move_out()
 
 
-def _record(world: World) -> Record:
+def saved_record(world: World) -> Record:
     assert world.ledger.saved_record is not None
     return world.ledger.saved_record
 
@@ -168,7 +168,7 @@ OPERATIONS: Mapping[str, Operation] = {
         ON_VOLUMES, lambda world: lose_data(world, 3), _has_second_voter, repeats=True
     ),
     "restore-over-living": Operation(
-        BACKED_UP, _restore_over_running_cluster, _has_second_voter, repeats=True
+        BACKED_UP, restore_over_running_cluster, _has_second_voter, repeats=True
     ),
     "restore-from": Operation(
         evolve(BACKED_UP, restore_from=True), None, _has_second_voter, repeats=True

@@ -16,7 +16,11 @@ from etcdmesos.simulation import schedule
 from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.simulated.operator import CLIENT_ENDPOINT
 from etcdmesos.simulation.simulated.zookeeper.record_history import SavedRecord
-from etcdmesos.simulation.sweep.operations import lose_data
+from etcdmesos.simulation.sweep.operations import (
+    lose_data,
+    restore_over_running_cluster,
+    saved_record,
+)
 from etcdmesos.simulation.world import World
 
 WARM_UP_SECONDS = 30.0
@@ -60,18 +64,18 @@ def recover(world: World, recovery: Recovery, *, seed_alone: bool) -> Recovered:
     first_save = len(world.records.history) - 1
     recovery.begin(world)
 
-    _run_until(world, "the seed starts", lambda: _stage(_record(world)) == "seeding")
-    seed_host = _seed_host(_record(world))
+    _run_until(world, "the seed starts", lambda: _stage(saved_record(world)) == "seeding")
+    seed_host = _seed_host(saved_record(world))
     if seed_alone:
         # A restore frees the old members' machines, and new members would join there at once.
         for host in _reachable_agents(world):
             if host != seed_host:
                 world.mesos.power_off(host)
-    _run_until(world, "the seed is verified", lambda: _stage(_record(world)) == "verified")
+    _run_until(world, "the seed is verified", lambda: _stage(saved_record(world)) == "verified")
     if not seed_alone:
         _run_until(world, "new members join", lambda: schedule.healthy(world))
 
-    cluster_id = _record(world).cluster_id
+    cluster_id = saved_record(world).cluster_id
     writes = world.ledger.acknowledged.values()  # a view, which grows as the world runs
     _run_until(
         world,
@@ -107,18 +111,13 @@ def _reachable_agents(world: World) -> list[str]:
     return [agent for agent in world.mesos.agents if world.network.connected(scheduler_host, agent)]
 
 
-def _record(world: World) -> Record:
-    assert world.ledger.saved_record is not None
-    return world.ledger.saved_record
-
-
 def _run_until(world: World, goal: str, is_reached: Callable[[], bool]) -> None:
     if not world.clock.run_while(lambda: not is_reached(), world.clock.now + STEP_TIMEOUT):
         raise ImpossibleWorld(f"the recovery never gets to the point where {goal}")
 
 
 def _member_hosts(world: World) -> tuple[str, ...]:
-    return tuple(member.hostname for member in _record(world).members)
+    return tuple(member.hostname for member in saved_record(world).members)
 
 
 def _power_off_majority(world: World) -> None:
@@ -131,10 +130,6 @@ def _cut_off_majority(world: World) -> None:
     majority = _member_hosts(world)[:2]
     others = (name for name in world.network.endpoints if name not in (*majority, CLIENT_ENDPOINT))
     world.network.partition(majority, tuple(others))
-
-
-def _restore_over_living(world: World) -> None:
-    world.operator.restore(world.operator.restorable_backups()[-1].name, over_living=True)
 
 
 def _restore_after_power_loss(world: World) -> None:
@@ -154,7 +149,7 @@ def _restore_after_data_loss(world: World) -> None:
 RECOVERIES: Mapping[str, Recovery] = {
     "record-reseed-off": Recovery(_power_off_majority),
     "record-reseed-cut": Recovery(_cut_off_majority),
-    "record-restore-living": Recovery(_restore_over_living, needs_backups=True),
+    "record-restore-living": Recovery(restore_over_running_cluster, needs_backups=True),
     "record-restore-off": Recovery(
         _restore_after_power_loss, needs_backups=True, agents_without_spares=4
     ),

@@ -113,10 +113,8 @@ class ExecutorPort:
                 self._post(UpdateRefused(uuid=command.update.uuid, reason=reason))
             else:
                 self._post(CommandFailed(command=command, reason=reason))
-        elif response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
-            self._post(CommandFailed(command=command, reason=response.value))
         else:
-            self._post(CommandUnknown(command=command, reason=response.value))
+            self._post(response.outcome_of(command))
         self._send_next_update()
 
 

@@ -294,10 +294,8 @@ class SchedulerPort:
         elif isinstance(response, Refused):
             reason = f"the master answered {response.status}: {response.text}"
             self._post(CommandFailed(command=command, reason=reason))
-        elif response in (CallFailure.REFUSED, CallFailure.NO_CONNECTION):
-            self._post(CommandFailed(command=command, reason=response.value))
         else:
-            self._post(CommandUnknown(command=command, reason=response.value))
+            self._post(response.outcome_of(command))
         self._run_queue()
 
     # The state
