@@ -11,34 +11,20 @@ confirmed that cluster, any sign of a successor makes the finder start again wit
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from attrs import evolve, frozen
 
-from etcdmesos.errors import Unavailable
 from etcdmesos.etcd.members import MemberList
-from etcdmesos.locator.announcement import Advice, Announcement, parse_announcement
-from etcdmesos.locator.choice import (
-    Cluster,
-    MemberResponses,
-    NotFound,
-    choose_cluster,
-    merge_partial_lists,
-)
-from etcdmesos.locator.hints import MasterView, build_master_view, current_cluster_id
-from etcdmesos.locator.holder import leader_admin_address
-from etcdmesos.locator.known_members import with_announced_changes
-from etcdmesos.locator.lookup_sources import (
-    Frameworks,
-    SchedulerBusy,
-    SchedulerSilent,
-    Sources,
-    StillReading,
-    read_frameworks,
-)
+from etcdmesos.locator.announcement import Advice, Announcement
+from etcdmesos.locator.choice import Cluster, NotFound
+from etcdmesos.locator.hints import current_cluster_id
+from etcdmesos.locator.known_members import KnownMembers
+from etcdmesos.locator.lookup_sources import Frameworks, Sources
+from etcdmesos.locator.master import Master
 from etcdmesos.locator.master_schedule import MasterSchedule, Random
 from etcdmesos.locator.memory import (
     Memory,
@@ -46,11 +32,9 @@ from etcdmesos.locator.memory import (
     members_show_successor,
     scheduler_shows_successor,
 )
-from etcdmesos.locator.scheduler_retries import SchedulerRetries
+from etcdmesos.locator.schedulers import Schedulers
 
 NEEDS_SCHEDULER = "the members require TLS, so a proxy without -cert-file needs a running scheduler"
-_SLOW_SECONDS = 1.0
-"""A scheduler whose request fails only after this long may be overloaded."""
 
 
 @frozen(kw_only=True)
@@ -103,23 +87,13 @@ class Finder:
         """The remembered cluster, until the scheduler or the master confirms it."""
         self._current = memory.as_announcement() if memory else Announcement(cluster_id="")
         """The current cluster, as last announced or inferred."""
-        self._last_found: Cluster | None = None
-        self._followed: Announcement | None = None
-        """The announcement that `_last_found` is based on, if any."""
-        self._last_member_url = ""
-        self._scheduler_errors: dict[str, str] = {}
-        self._retries = SchedulerRetries(self._random)
         self._other_framework_id = ""
         """The ID that the last rejected scheduler with the right name has announced."""
-
-        self._last_admin_urls = memory.admin_urls if memory else ()
-        """The master has last listed these.  A reinstalled cluster's scheduler may have one too."""
-        self._master_view = MasterView()
-        self._no_members_reason = ""
-        self._schedule = MasterSchedule(self._random)
-        self._responding_ids: frozenset[str] = frozenset()
-        """The IDs of the clusters that responded to the last lookup."""
-        self._responding_since = 0.0
+        name, sources, clock = self._target.cluster_name, self._sources, self._clock
+        schedule = MasterSchedule(self._random)
+        self._schedulers = Schedulers(name, sources, clock, self._random)
+        self._master = Master(name, sources, clock, schedule, memory.admin_urls if memory else ())
+        self._members = KnownMembers(sources, clock, schedule)
 
     def find(self) -> Cluster:
         """Return the current cluster, as its scheduler announces it.  Raises NotFound.
@@ -134,7 +108,7 @@ class Finder:
             cluster = self._announced_cluster(announcement)
         else:
             self.advice = Advice()
-            if announcement is not None and self._last_found is None and not self._unconfirmed:
+            if announcement and not (self._members.last_found or self._unconfirmed):
                 # No lookup has succeeded, so `_current` may rest only on an earlier announcement.
                 # Forget it, now that the scheduler is not trusted.
                 self._current = Announcement(cluster_id="")
@@ -143,8 +117,8 @@ class Finder:
         cluster = cluster.reached_at(self._current.client_url_by_id).without(
             self._current.corrupt_member_ids
         )
-        self._last_found = evolve(cluster, server_name=self._server_name)
-        return self._last_found
+        self._members.last_found = evolve(cluster, server_name=self._server_name)
+        return self._members.last_found
 
     def _fetch_announcement(self) -> tuple[Announcement | None, bool]:
         """Ask the schedulers about the cluster, and read the Mesos master to find them if needed.
@@ -152,17 +126,17 @@ class Finder:
         Return the active scheduler's announcement, if any, and whether the master was read.  The
         caller must still check whether the announcement can be trusted.
         """
-        self._scheduler_errors = {}
+        self._schedulers.errors.clear()
         # The first lookup learns the framework's ID, so that it can recognize the scheduler.
-        master_just_read = self._schedule.is_first_read and self._read_master()
+        master_just_read = self._master.schedule.is_first_read and self._read_master()
         announcement = self._ask_schedulers(master_just_read)
         if announcement is not None and self._is_trusted(announcement):
-            self._schedule.postpone(self._clock())
-        elif self._clock() >= self._schedule.due_at and self._read_master():
+            self._master.schedule.postpone(self._clock())
+        elif self._clock() >= self._master.schedule.due_at and self._read_master():
             # The master may have named a new scheduler, so ask again.
             master_just_read = True
             announcement = self._ask_schedulers(master_just_read)
-        errors = "; ".join(self._scheduler_errors.values()) or "its address is unknown"
+        errors = "; ".join(self._schedulers.errors.values()) or "its address is unknown"
         self.scheduler_failure = "" if announcement else errors
         return announcement, master_just_read
 
@@ -171,7 +145,7 @@ class Finder:
     @property
     def memory(self) -> Memory | None:
         """Return what the next finder should start from, or None if it has to ask the master."""
-        current, found = self._current, self._last_found
+        current, found = self._current, self._members.last_found
         adopted_a_framework = self._target != self._configured_target
         if not current.cluster_id or current.reseeding or adopted_a_framework:
             return None
@@ -181,7 +155,7 @@ class Finder:
         return Memory(
             cluster_id=current.cluster_id,
             generation=current.generation,
-            admin_urls=self._last_admin_urls,
+            admin_urls=self._master.admin_urls,
             client_urls=tuple(sorted(urls)),
             client_url_by_id=current.client_url_by_id,
             corrupt_member_ids=current.corrupt_member_ids,
@@ -200,58 +174,10 @@ class Finder:
     # With a scheduler
 
     def _ask_schedulers(self, master_just_read: bool) -> Announcement | None:
-        """Return what the active scheduler reports about its cluster, or None if none responds.
-
-        A report that may be outdated is returned only if there is no trusted one.
-        `master_just_read` says whether the Mesos master was read during this lookup.
-        """
-        untrusted = None
-        asked = set[str]()
-        urls = list(dict.fromkeys((*self._target.admin_urls, *self._last_admin_urls)))
-        while urls:
-            # A scheduler that has failed comes last, because it may cost a timeout again.
-            urls.remove(url := min(urls, key=self._retries.has_failed))
-            asked.add(url)
-            asked_at = self._clock()
-            try:
-                stats = self._scheduler_stats(url)
-                announcement = parse_announcement(stats, self._target.cluster_name, asked_at)
-                if announcement is not None:
-                    self._check_framework(announcement, master_just_read)
-            except Unavailable as error:
-                self._scheduler_errors[url] = str(error)
-                continue
-            except ValueError as error:
-                self._scheduler_errors[url] = f"the server at {url!r:.200} {error}"
-                continue
-            if announcement is None:
-                self._scheduler_errors[url] = f"{url} is a standby"
-                # Follow the standby's pointer, because the next read of the master may be far off.
-                leader_url = _leader_admin_url(url, stats)
-                if leader_url and leader_url not in (*urls, *asked):
-                    urls.append(leader_url)
-            elif self._is_trusted(announcement):
-                return announcement
-            else:
-                self._scheduler_errors[url] = announcement.status_message
-                untrusted = announcement
-        return untrusted
-
-    def _scheduler_stats(self, url: str) -> Any:
-        """Return a scheduler's /stats.  Raises Unavailable, also while a retry is not due."""
-        asked_at = self._clock()
-        if error_text := self._retries.pending_error(url, asked_at):
-            raise Unavailable(error_text)
-        try:
-            stats = self._sources.scheduler_stats(url)
-        except Unavailable as error:
-            now = self._clock()
-            is_slow = now >= asked_at + _SLOW_SECONDS and not isinstance(error, SchedulerSilent)
-            overloaded = is_slow or isinstance(error, SchedulerBusy)
-            self._retries.record_failure(url, str(error), now, overloaded=overloaded)
-            raise
-        self._retries.record_answer(url)
-        return stats
+        """Return the active scheduler's announcement, unless it is from another framework."""
+        urls = (*self._target.admin_urls, *self._master.admin_urls)
+        check = partial(self._check_framework, master_just_read=master_just_read)
+        return self._schedulers.ask(urls, check, self._is_trusted)
 
     def _check_framework(self, announcement: Announcement, master_just_read: bool) -> None:
         """Raise ValueError if the announcement is from another framework, or adopt that framework.
@@ -264,12 +190,12 @@ class Finder:
         target = self._target
         name = announcement.framework_name
         framework_id = announcement.generation.framework_id
-        own_ids = {*self._master_view.framework_ids, self._current.generation.framework_id} - {""}
+        own_ids = {*self._master.view.framework_ids, self._current.generation.framework_id} - {""}
         has_default_name = target.framework_name == f"etcd-{target.cluster_name}"
         default_name_is_unused = has_default_name and master_just_read and not own_ids
         has_other_name = name not in ("", target.framework_name)
         may_be_wanted = name == target.framework_name or (has_default_name and master_just_read)
-        memory, view = self._unconfirmed, self._master_view
+        memory, view = self._unconfirmed, self._master.view
         if memory and may_be_wanted and scheduler_shows_successor(memory, view, announcement):
             self._forget("the scheduler belongs to another installation")
         # A new master lists no frameworks at first, so require that it lists the announced one.
@@ -306,7 +232,7 @@ class Finder:
         """Return the cluster that the scheduler announces.  Raises NotFound."""
         why = announcement.status_message
         # Restart the period of stable responses that `_infer_current_cluster` measures.
-        self._responding_since = self._clock()
+        self._members.responding_since = self._clock()
         if not announcement.cluster_id:
             raise NotFound(f"the scheduler has no cluster to announce yet: {why}")
         self._current, self._unconfirmed = announcement, None
@@ -317,35 +243,7 @@ class Finder:
         # Without a certificate the members cannot be asked, so use the scheduler's list.
         if self._lacks_certificate(announcement.client_urls) and announcement.voters:
             return Cluster(cluster_id=announcement.cluster_id, voters=announcement.voters)
-        if (cluster := self._cluster_without_listing(announcement)) is None:
-            cluster = self._choose_cluster(
-                *self._ask_members(announcement.client_urls, announcement.cluster_id)
-            )
-            self._followed = announcement
-        return cluster
-
-    def _cluster_without_listing(self, announcement: Announcement) -> Cluster | None:
-        """Return the announced cluster, or None if etcd must list its members.  Raises NotFound."""
-        known = self._known_cluster()
-        if known is None or self._followed is None:
-            return None
-        if announcement.confirmed:
-            cluster = with_announced_changes(known, self._followed, announcement)
-            if cluster is None or not self.members_serve:
-                return None
-            self._followed = announcement
-            return cluster
-        if not self.members_serve:
-            raise NotFound(f"no member serves: {announcement.status_message}")
-        return known
-
-    def _known_cluster(self) -> Cluster | None:
-        """Return the last cluster found, if it is the current one and the caller checks it."""
-        found = self._last_found
-        if found is None or self.members_serve is None:
-            return None
-        is_current = found.cluster_id == self._current.cluster_id
-        return found if is_current and found.cluster_id in self._responding_ids else None
+        return self._members.follow(announcement, self.members_serve)
 
     # Without a scheduler
 
@@ -355,38 +253,17 @@ class Finder:
         Return True on success.  Raises NotFound if they contradict the remembered cluster.
         """
         name = self._target.framework_name
-        has_cluster = self._current.cluster_id in self._responding_ids
+        has_cluster = self._current.cluster_id in self._members.responding_ids
+        known_ids = (self._current.generation.framework_id, self._other_framework_id)
+        serves = has_cluster or bool(self.members_serve)
+        read = self._master.prepare_read(name, known_ids, cluster_serves=serves)
         # Without the framework's ID, the first lookup could trust another framework's scheduler.
-        must_wait = self._schedule.is_first_read and not self._current.cluster_id
-        known_ids = {self._current.generation.framework_id, *self._master_view.framework_ids}
-        known_ids = (known_ids | {self._other_framework_id}) - {""}
-        agent_count = self._sources.agent_count()
-        read = partial(
-            read_frameworks,
-            self._sources,
-            name,
-            known_ids,
-            cluster_serves=has_cluster or bool(self.members_serve),
-            claim_search=partial(self._schedule.claim_search, self._clock(), agent_count),
-        )
-        try:
-            frameworks = read() if must_wait else self._poll_master(read)
-        except Unavailable as error:
-            self._no_members_reason = str(error)
-            if not isinstance(error, StillReading):
-                self._schedule.record_read(self._clock(), has_cluster=has_cluster)
+        must_wait = self._master.schedule.is_first_read and not self._current.cluster_id
+        poll = read if must_wait else partial(self._poll_master, read)
+        if not self._master.update(name, poll, has_cluster=has_cluster):
             return False
-        self._schedule.record_read(self._clock(), has_cluster=has_cluster)
-        self._master_view = build_master_view(frameworks, self._target.cluster_name)
-        self._last_admin_urls = self._master_view.admin_urls or self._last_admin_urls
-        if self._unconfirmed and master_shows_successor(self._unconfirmed, self._master_view):
+        if self._unconfirmed and master_shows_successor(self._unconfirmed, self._master.view):
             self._forget("the Mesos master lists another installation or a later generation")
-        master = self._sources.master_address()
-        self._no_members_reason = (
-            f"framework {name} at the Mesos master {master} has no running member yet"
-            if frameworks
-            else f"the Mesos master {master} has no framework {name}"
-        )
         return True
 
     def _poll_master(self, read: Callable[[], Frameworks]) -> Frameworks:
@@ -398,29 +275,30 @@ class Finder:
 
         Raises NotFound.
         """
-        last_known_urls = self._last_found.client_urls if self._last_found else ()
-        urls = (*last_known_urls, *self._remembered_urls, *self._master_view.client_urls)
+        last_found = self._members.last_found
+        last_known_urls = last_found.client_urls if last_found else ()
+        urls = (*last_known_urls, *self._remembered_urls, *self._master.view.client_urls)
         if not urls or self._lacks_certificate(urls):
-            errors = (f"its scheduler: {error}" for error in self._scheduler_errors.values())
-            reason = NEEDS_SCHEDULER if urls else self._no_members_reason
+            errors = (f"its scheduler: {error}" for error in self._schedulers.errors.values())
+            reason = NEEDS_SCHEDULER if urls else self._master.no_members_reason
             raise NotFound("; ".join((reason, *errors)))
         memory = self._unconfirmed
-        if self.members_serve and (known := self._known_cluster()):
+        if self.members_serve and (known := self._members.cluster(self._current.cluster_id)):
             # A successor or a new member would have a task.
-            tasks_differ = set(self._master_view.client_urls) != set(known.client_urls)
+            tasks_differ = set(self._master.view.client_urls) != set(known.client_urls)
             if not (master_just_read and (tasks_differ or memory)):
                 return known
-        self._followed = None
+        self._members.followed = None
         # Any member may have become the seed of a successor while the proxy was not running.
-        asks_all = master_just_read or (memory is not None and self._last_found is None)
-        lists, failures = self._ask_members(urls, "" if asks_all else self._current.cluster_id)
-        if memory and members_show_successor(memory, self._master_view, lists):
+        asks_all = master_just_read or (memory is not None and last_found is None)
+        lists, failures = self._members.ask(urls, self._current.cluster_id, asks_all=asks_all)
+        if memory and members_show_successor(memory, self._master.view, lists):
             self._forget("a member of another cluster responds")
         # Only a fresh list of the master's tasks may select a cluster, because another framework
         # may have the ports in an old list by now.
         if master_just_read:
             self._infer_current_cluster(lists)
-        cluster = self._choose_cluster(lists, failures)
+        cluster = self._members.choose(lists, failures, self._current.cluster_id)
         if not self._current.cluster_id:
             raise NotFound(f"the Mesos master has not confirmed cluster {cluster.cluster_id} yet")
         return cluster
@@ -431,16 +309,17 @@ class Finder:
         Without proof, keep the known cluster, or else take the only one that responds.
         """
         current = self._current
-        stable_seconds = self._clock() - self._responding_since
-        proven_id = current_cluster_id(self._master_view, lists, current.generation, stable_seconds)
-        only_id = min(self._responding_ids) if len(self._responding_ids) == 1 else ""
+        stable_seconds = self._clock() - self._members.responding_since
+        proven_id = current_cluster_id(self._master.view, lists, current.generation, stable_seconds)
+        responding_ids = self._members.responding_ids
+        only_id = min(responding_ids) if len(responding_ids) == 1 else ""
         cluster_id = proven_id or current.cluster_id or only_id
         if cluster_id != current.cluster_id:
             current = Announcement(cluster_id=cluster_id)
         # Remember the highest generation (reseeds raise it), to recognize former clusters later.
         generations = [
             task.generation
-            for task in self._master_view.tasks
+            for task in self._master.view.tasks
             if task.client_url in lists and lists[task.client_url].cluster_id == cluster_id
         ]
         if generations:
@@ -448,63 +327,6 @@ class Finder:
         newest = max([*generations, current.generation], key=attrgetter("number"))
         self._current = evolve(current, generation=newest)
 
-    # The members
-
     def _lacks_certificate(self, urls: Sequence[str]) -> bool:
         """Return whether all these members require a certificate that only the clients have."""
         return self._tls_passthrough and all(url.startswith("https:") for url in urls)
-
-    def _ask_members(
-        self, urls: Iterable[str], stop_at_id: str
-    ) -> tuple[Mapping[str, MemberList], Mapping[str, str]]:
-        """Ask each member for the member list, and return the lists and the errors by URL.
-
-        Stop at the first complete list of the cluster with the ID `stop_at_id`; with "", ask all.
-        """
-        lists: dict[str, MemberList] = {}
-        failures: dict[str, str] = {}
-        # Begin with the member that responded last, because each dead one costs a timeout.
-        for url in sorted(dict.fromkeys(urls), key=lambda url: url != self._last_member_url):
-            try:
-                lists[url] = self._sources.member_list(url)
-            except Unavailable as error:
-                failures[url] = f"{url}: {error}"
-                continue
-            if lists[url].cluster_id == stop_at_id:
-                self._last_member_url = url
-                if lists[url].whole:
-                    break
-        self._record_responding_clusters(
-            frozenset(listing.cluster_id for listing in lists.values())
-        )
-        return lists, failures
-
-    def _record_responding_clusters(self, cluster_ids: frozenset[str]) -> None:
-        """Store which clusters respond.  Read the master soon if ours may have been replaced."""
-        if cluster_ids == self._responding_ids:
-            return
-        self._responding_ids = cluster_ids
-        self._responding_since = self._clock()
-        if self._current.cluster_id not in cluster_ids:
-            self._schedule.read_soon(self._clock())
-
-    def _choose_cluster(
-        self, by_url: Mapping[str, MemberList], failures: Mapping[str, str]
-    ) -> Cluster:
-        """Return the current cluster from the members' responses.  Raises NotFound."""
-        lists: Sequence[MemberList] = tuple(by_url.values())
-        if not all(listing.whole for listing in lists):
-            # Some members have listed only themselves, so combine the lists of each cluster.
-            lists = merge_partial_lists(lists, self._last_found, failures)
-        return choose_cluster(
-            MemberResponses(lists=lists, failures=tuple(failures.values())),
-            current_id=self._current.cluster_id,
-            last_found_id=self._last_found.cluster_id if self._last_found else "",
-        )
-
-
-def _leader_admin_url(standby_url: str, stats: Any) -> str:
-    """Return the URL of the active scheduler according to a standby's /stats, or ""."""
-    address = leader_admin_address(stats.get("holder"))
-    scheme = "https" if standby_url.startswith("https:") else "http"
-    return f"{scheme}://{address}" if address else ""

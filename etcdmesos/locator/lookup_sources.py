@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, Protocol
 
 from etcdmesos.errors import Unavailable
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.master_state import ListedFramework
-from etcdmesos.mesos.tasks import TaskState
 
 Frameworks = Sequence[ListedFramework]
 
@@ -45,27 +44,3 @@ class Sources(Protocol):
 
     def master_address(self) -> str:
         """Return the leading master's address, for messages."""
-
-
-def read_frameworks(
-    sources: Sources,
-    name: str,
-    known_ids: Iterable[str],
-    *,
-    cluster_serves: bool,
-    claim_search: Callable[[], bool],
-) -> Frameworks:
-    """Read the known frameworks, and search by name only if they may have a successor.
-
-    `claim_search` returns whether a search may begin now.  Raises Unavailable.
-    """
-    by_id = {
-        framework.id: framework
-        for framework_id in sorted(known_ids)
-        for framework in sources.frameworks_with_id(name, framework_id)
-    }
-    known = tuple(by_id.values())
-    has_scheduler = any(framework.active for framework in known)
-    has_members = any(task.state is TaskState.RUNNING for each in known for task in each.tasks)
-    is_in_use = has_members and (has_scheduler or cluster_serves)
-    return known if is_in_use or not claim_search() else sources.frameworks(name)

@@ -246,10 +246,13 @@ def lookup_at_schedulers(site: Site) -> Use:
     """A proxy has the same finder.  The pause lets the next attempt at each scheduler fall due."""
     urls = site.addresses(stubs.scheduler(site.stubs, site.etcd).address)
     finder = site.enter_context(discovery.Discovery(site.master(), "c", admin_urls=urls))
+    pauses: list[float] = []
+    finder._finder._clock = lambda: time.monotonic() + sum(pauses)
+    finder._finder.start_from(None)  # passes the clock to the finder's parts
     finder.cluster()
 
     def look_up_later() -> None:
-        finder._finder._clock = partial(float, finder._finder._clock() + 60)
+        pauses.append(60)
         finder.cluster()
 
     return look_up_later

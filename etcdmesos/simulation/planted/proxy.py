@@ -44,7 +44,7 @@ def follows_only_the_scheduler() -> Cores:
     class Buggy(Finder):
         def _infer_current_cluster(self, *args: Any, **kwargs: Any) -> None:
             """Keep the first cluster that was found, which is the deliberate bug."""
-            if self._last_found is None:
+            if self._members.last_found is None:
                 super()._infer_current_cluster(*args, **kwargs)
 
     return evolve(real_cores(), finder=Buggy)
