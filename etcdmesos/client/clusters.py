@@ -10,13 +10,17 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from functools import partial
-from urllib.parse import urlencode
 
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import AGENTS_PATHS, MasterReader, Unreadable
+from etcdmesos.adapters.mesos.master_reading import (
+    AGENTS_PATHS,
+    SUMMARY_PATHS,
+    MasterReader,
+    Unreadable,
+)
 from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
 from etcdmesos.client.admin import Client, ClientConfig, admin_identity
@@ -32,7 +36,7 @@ from etcdmesos.cluster.tasks.labels import CLUSTER
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser
-from etcdmesos.mesos.master_state import ListedFramework, ListedTask, TasksParser
+from etcdmesos.mesos.master_state import ListedFramework, ListedTask
 
 DEFAULT_PREFIX = "etcd-"
 """The prefix of a framework's default name."""
@@ -43,10 +47,6 @@ SCHEDULER_SECONDS = 5.0
 MAX_SCHEDULER_REQUESTS = 64
 MAX_MASTER_REQUESTS = 4
 """How many requests may be in progress at the same time."""
-MAX_TASKS = 10_000
-"""This includes a cluster's completed tasks, of which a master remembers 1000 by default."""
-_SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
-_TASKS_PATHS = ("/tasks", "/master/tasks")
 _OTHER_CA = "it has its own CA: name its folder, or add the CA to -admin-ca-file"
 
 
@@ -130,7 +130,7 @@ class Master:
 
         A cluster has all its tasks, including completed ones.  Other frameworks have at most one.
         """
-        summary = self._reader.read(_SUMMARY_PATHS, SummaryParser(machine))
+        summary = self._reader.read(SUMMARY_PATHS, SummaryParser(machine))
         with ThreadPoolExecutor(MAX_MASTER_REQUESTS) as pool:
             return evolve(summary, frameworks=tuple(pool.map(self._with_tasks, summary.frameworks)))
 
@@ -141,15 +141,10 @@ class Master:
     def _with_tasks(self, framework: ListedFramework) -> ListedFramework:
         # A cluster may have any framework name.  All its tasks have the label, so one is enough to
         # tell it from a framework that may have 50,000.
-        tasks = self._tasks(framework, limit=1)
+        tasks = self._reader.tasks(framework.id, limit=1).get(framework.id, ())
         if _cluster_label(tasks):
-            tasks = self._tasks(framework, limit=MAX_TASKS)
+            tasks = self._reader.tasks(framework.id).get(framework.id, ())
         return framework.with_tasks(tasks)
-
-    def _tasks(self, framework: ListedFramework, limit: int) -> tuple[ListedTask, ...]:
-        query = urlencode({"framework_id": framework.id, "limit": limit})
-        paths = [f"{path}?{query}" for path in _TASKS_PATHS]
-        return self._reader.read(paths, TasksParser()).get(framework.id, ())
 
 
 @contextmanager

@@ -13,9 +13,8 @@ from etcdmesos.adapters.certificates.chain import client_expiry
 from etcdmesos.adapters.certificates.client_files import RENEW_ADVICE
 from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.listen_socket import listen
-from etcdmesos.adapters.locator.cluster_finder import SUMMARY_PATHS
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader
+from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, SUMMARY_PATHS, MasterReader
 from etcdmesos.adapters.proxy.member_checks import Probe
 from etcdmesos.certificates.contents import CLIENT_WARNING_SECONDS
 from etcdmesos.config.master import MasterAccess

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import urlsplit
 
 from attrs import define, evolve, field
 
@@ -29,7 +29,14 @@ from etcdmesos.adapters.mesos.http import (
     translate_request_errors,
 )
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import STATE_PATHS, MasterReader, NotThere, Unreadable
+from etcdmesos.adapters.mesos.master_reading import (
+    STATE_PATHS,
+    SUMMARY_PATHS,
+    MasterReader,
+    NotThere,
+    Unreadable,
+    master_paths,
+)
 from etcdmesos.certificates.contents import members_name
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.etcd.members import MemberList, bracket_ipv6
@@ -37,7 +44,7 @@ from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy, SchedulerSilent
 from etcdmesos.locator.master_schedule import Random
-from etcdmesos.mesos.master_state import FrameworksParser, StateParser, TasksParser
+from etcdmesos.mesos.master_state import FrameworksParser, StateParser
 from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import FindCluster
@@ -55,10 +62,6 @@ ZOOKEEPER_SECONDS = 3.0
 
 _STATS_LIMITS = Limits(total=2.0)
 _MAX_STATS_BYTES = 4 * 1024 * 1024
-SUMMARY_PATHS = ("/state-summary", "/master/state-summary")
-_FRAMEWORK = "/frameworks?framework_id={}"
-_TASKS = "/tasks?framework_id={}&limit=10000"
-"""The limit includes completed tasks, of which a master remembers 1000 by default."""
 
 ListForUser = Callable[[str, float, IdentityProvider], MemberList]
 
@@ -217,9 +220,9 @@ class _NetworkSources:
     def frameworks_with_id(self, name: str, framework_id: str) -> Frameworks:
         """Return this framework with its tasks, if it is listed.  Raises Unavailable."""
         self._wait_for_detector()
-        path = _FRAMEWORK.format(quote(framework_id, errors="replace"))
+        paths = master_paths("/frameworks", framework_id=framework_id)
         try:
-            return self.reader.read((path, f"/master{path}"), FrameworksParser(name)).frameworks
+            return self.reader.read(paths, FrameworksParser(name)).frameworks
         except NotThere:
             return ()  # a search by name follows
         except Unreadable as error:
@@ -246,8 +249,7 @@ class _NetworkSources:
         self._agent_count = len(summary.registered_agents)
         frameworks = []
         for framework in summary.frameworks:
-            path = _TASKS.format(framework.id)
-            tasks_by_framework = self.reader.read((path, f"/master{path}"), TasksParser())
+            tasks_by_framework = self.reader.tasks(framework.id)
             # Tasks of other frameworks show that the master has ignored the filter.
             if tasks_by_framework.keys() - {framework.id}:
                 raise NotThere("the master cannot list the tasks of one framework")
