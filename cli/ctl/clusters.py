@@ -15,15 +15,9 @@ from etcdmesos.cli.settings import Setting
 from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.cluster_summary import ClusterSummary, summarize
-from etcdmesos.client.clusters import (
-    Cluster,
-    ask_schedulers,
-    in_zookeeper,
-    master_of,
-    on_mesos,
-    read_master,
-)
+from etcdmesos.client.clusters import Cluster, ask_schedulers, in_zookeeper, on_mesos
 from etcdmesos.client.machine import UNKNOWN, Blocker, check_machine, hidden_framework_blockers
+from etcdmesos.client.master import master_of, read_master
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
 

@@ -6,46 +6,33 @@ All schedulers are asked at the same time, and none gets a token.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from functools import partial
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.mesos.http import MasterAddress, https_hint
-from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
-from etcdmesos.adapters.mesos.master_reading import (
-    AGENTS_PATHS,
-    SUMMARY_PATHS,
-    MasterReader,
-    Unreadable,
-)
 from etcdmesos.adapters.zookeeper.client import ZooKeeperTls, ZooKeeperUrl
 from etcdmesos.adapters.zookeeper.sessions import ZooKeeperSessions
-from etcdmesos.client.admin import Client, ClientConfig, admin_identity
+from etcdmesos.client.admin import ClientConfig, admin_identity
 from etcdmesos.client.connection import (
     OTHER_CA_ADVICE,
     Connection,
     Schedulers,
     normalize_addresses,
 )
+from etcdmesos.client.master import ZOOKEEPER_SECONDS, cluster_label
 from etcdmesos.client.status import Document
 from etcdmesos.client.zookeeper import ZooKeeperSchedulers
-from etcdmesos.cluster.tasks.labels import CLUSTER
-from etcdmesos.config.master import MasterAccess, MasterConfig
-from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser
-from etcdmesos.mesos.master_state import ListedFramework, ListedTask
+from etcdmesos.errors import EtcdMesosError
+from etcdmesos.mesos.master_state import ListedFramework
 
 DEFAULT_PREFIX = "etcd-"
 """The prefix of a framework's default name."""
-ZOOKEEPER_SECONDS = 10.0
-"""The timeout for finding the leading master, and for sessions."""
 SCHEDULER_SECONDS = 5.0
 """The timeout for each response of a scheduler."""
 MAX_SCHEDULER_REQUESTS = 64
-MAX_MASTER_REQUESTS = 4
 """How many requests may be in progress at the same time."""
 _OTHER_CA = "it has its own CA: name its folder, or add the CA to -admin-ca-file"
 
@@ -67,14 +54,6 @@ class Cluster:
     problem: str = ""
 
 
-def master_of(client: Client) -> str:
-    """Return host:port of the scheduler's Mesos master, which may use HTTPS.  Raises BadUsage."""
-    master: str = client.get("status")["master"]
-    if not master:
-        raise BadUsage("the scheduler at -admin is not connected to Mesos: set -master")
-    return master
-
-
 def in_zookeeper(config: ClientConfig) -> list[Cluster]:
     """Return the clusters that are registered below the zk:// URL in `config`."""
     with closing(ZooKeeperSchedulers(config.admin, config.zookeeper_tls_files())) as parent:
@@ -87,7 +66,7 @@ def on_mesos(frameworks: Sequence[ListedFramework], admin_ca_file: str) -> list[
     candidates = [
         _cluster_of(framework, admin_ca_file)
         for framework in sorted(frameworks, key=lambda framework: framework.name)
-        if _cluster_label(framework.tasks) or framework.name.startswith(DEFAULT_PREFIX)
+        if cluster_label(framework.tasks) or framework.name.startswith(DEFAULT_PREFIX)
     ]
     # Without a task that has the cluster label, this may be another kind of framework.
     return [
@@ -100,7 +79,7 @@ def on_mesos(frameworks: Sequence[ListedFramework], admin_ca_file: str) -> list[
 def _cluster_of(framework: ListedFramework, admin_ca_file: str) -> Cluster:
     """Describe a cluster by its entry at the master."""
     url = framework.webui_url
-    name = _cluster_label(framework.tasks)
+    name = cluster_label(framework.tasks)
     cluster = Cluster(name=framework.name, cluster_name=name, framework=framework, dashboard=url)
     try:
         admin = normalize_addresses(url)
@@ -109,81 +88,6 @@ def _cluster_of(framework: ListedFramework, admin_ca_file: str) -> Cluster:
         return evolve(cluster, problem=problem)
     ca_file = "" if url.startswith("http://") else admin_ca_file
     return evolve(cluster, access=ClientConfig(admin=admin, admin_ca_file=ca_file))
-
-
-def _cluster_label(tasks: Sequence[ListedTask]) -> str:
-    """Return the cluster's name from the labels of `tasks`, or "" if they are not ours."""
-    return next((task.labels[CLUSTER] for task in tasks if CLUSTER in task.labels), "")
-
-
-# The master
-
-
-@frozen
-class Master:
-    """The leading Mesos master.  Its methods raise Unreadable."""
-
-    _reader: MasterReader
-
-    def summary(self, machine: str) -> MasterSummary:
-        """Return the agents on `machine`, and all frameworks.
-
-        A cluster has all its tasks, including completed ones.  Other frameworks have at most one.
-        """
-        summary = self._reader.read(SUMMARY_PATHS, SummaryParser(machine))
-        with ThreadPoolExecutor(MAX_MASTER_REQUESTS) as pool:
-            return evolve(summary, frameworks=tuple(pool.map(self._with_tasks, summary.frameworks)))
-
-    def agents(self, machine: str) -> tuple[ListedAgent, ...]:
-        """Return the agents on `machine` with their volumes, also those that are still awaited."""
-        return self._reader.read(AGENTS_PATHS, SummaryParser(machine)).agents
-
-    def _with_tasks(self, framework: ListedFramework) -> ListedFramework:
-        # A cluster may have any framework name.  All its tasks have the label, so one is enough to
-        # tell it from a framework that may have 50,000.
-        tasks = self._reader.tasks(framework.id, limit=1).get(framework.id, ())
-        if _cluster_label(tasks):
-            tasks = self._reader.tasks(framework.id).get(framework.id, ())
-        return framework.with_tasks(tasks)
-
-
-@contextmanager
-def read_master(
-    config: MasterConfig, machine: str = "", *, try_https: bool = False
-) -> Iterator[tuple[Master, MasterSummary]]:
-    """Yield the leading master and its summary.  Raises BadUsage and Unreadable.
-
-    With `try_https`, retry if the master seems to need HTTPS.
-    """
-    access = MasterAccess.read(config)
-    with master_detector(access) as detector:
-        master = Master(
-            MasterReader(detector, credentials=access.credentials, tls_identity=access.tls_identity)
-        )
-        try:
-            summary = master.summary(machine)
-        except Unreadable as error:
-            may_retry = try_https and not config.mesos_ca_file
-            if not (may_retry and https_hint(MasterAddress.parse(config.master), str(error))):
-                raise
-        else:
-            yield master, summary
-            return
-    with read_master(evolve(config, master=f"https://{config.master}"), machine) as over_https:
-        yield over_https
-
-
-@contextmanager
-def master_detector(access: MasterAccess) -> Iterator[MasterDetector]:
-    """Yield a detector that has had time to find the leading master."""
-    with closing(access.new_sessions()) as sessions:
-        detector = access.start_detector(sessions)
-        if isinstance(detector, ZooKeeperMaster):
-            detector.wait(ZOOKEEPER_SECONDS)
-        yield detector
-
-
-# The schedulers
 
 
 def ask_schedulers(clusters: Sequence[Cluster]) -> list[Cluster]:

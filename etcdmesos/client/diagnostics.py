@@ -21,8 +21,8 @@ from etcdmesos.adapters.mesos.sandbox_reading import LOG_FILES, NOISE_LINES, San
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
-from etcdmesos.client.clusters import master_detector
 from etcdmesos.client.connection import Connection
+from etcdmesos.client.master import master_detector
 from etcdmesos.client.status import Document
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.config.master import MasterAccess, MasterConfig, zookeeper_url

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from etcdmesos.client.clusters import Cluster, ask_schedulers, on_mesos, read_master
+from etcdmesos.client.clusters import Cluster, ask_schedulers, on_mesos
+from etcdmesos.client.master import read_master
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
 from etcdmesos.config.master import MasterConfig
