@@ -16,6 +16,7 @@ from attrs import evolve, fields_dict
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.targets.trial_write import try_writing
 from etcdmesos.adapters.etcd.grpc_tls import IP_CONSTRAINTS
+from etcdmesos.adapters.mesos import room
 from etcdmesos.adapters.mesos.http import MasterAddress, try_credentials
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import MasterReader, Unreadable
@@ -49,7 +50,6 @@ from etcdmesos.cluster.status.configuration import (
     overridden_flags_warning,
     overridden_safer_warning,
 )
-from etcdmesos.config import room
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.applied_settings import in_effect
 from etcdmesos.config.backups import BackupSetup

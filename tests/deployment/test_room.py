@@ -5,8 +5,8 @@ import json
 import pytest
 from attrs import evolve
 
+from etcdmesos.adapters.mesos.room import NoRoom, check_capacity
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.config.room import NoRoom, check_capacity
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import settings_without_files
 from etcdmesos.mesos.master_state import StateParser

@@ -10,6 +10,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.admin.operations import CheckedSettings
+from etcdmesos.adapters.mesos import room
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import MasterReader, StateLimits, Unreadable
 from etcdmesos.adapters.processes.etcd_trial import has_option
@@ -19,7 +20,7 @@ from etcdmesos.cluster.queries.setting_values import as_texts, own_values, setti
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig, cluster_values
 from etcdmesos.cluster.state.events import ApplyConfigAsked, ConfigAsked, SetConfigAsked
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.config import applied_settings, room
+from etcdmesos.config import applied_settings
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.ciphers import cipher_problem
 from etcdmesos.config.programs import ProgramSet, try_etcd
