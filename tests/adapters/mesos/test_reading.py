@@ -6,7 +6,8 @@ import contextlib
 import json
 import select
 import socket
-import time
+import tracemalloc
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -50,7 +51,9 @@ class _Collector:
         pass
 
 
-def _read_in_pieces(*pieces: bytes) -> list[object]:
+def _read_in_pieces(
+    *pieces: bytes, read: Callable[[EventStream], None] = EventStream.read
+) -> list[object]:
     """Return the events that an EventStream decodes when it reads `pieces` one at a time."""
     collector = _Collector()
     with contextlib.ExitStack() as stack:
@@ -62,7 +65,7 @@ def _read_in_pieces(*pieces: bytes) -> list[object]:
         for piece in filter(None, pieces):
             peer.sendall(piece)
             assert select.select([stream.fileno()], [], [], LIMIT)[0]
-            stream.read()
+            read(stream)
         peer.close()
         assert select.select([stream.fileno()], [], [], LIMIT)[0]
         with pytest.raises(StreamEnded):
@@ -120,14 +123,28 @@ def _assert_offers_arrive(posted: Posted, count: int) -> None:
     assert len(event.offers) == count
 
 
-def test_reading_a_large_event_in_small_pieces_takes_linear_time() -> None:
-    """The number of bytes copied while reading grows with the bytes, not with their square."""
-    begin = time.process_time()
-    event = {"type": "HEARTBEAT", "padding": "x" * 8 * 1024 * 1024}
+def _bytes_allocated_to_read(event_bytes: int) -> int:
+    """Read one event in small pieces, and add up the most that each read has allocated at once."""
+    allocated = []
+
+    def read(stream: EventStream) -> None:
+        # Only new blocks are traced, so a buffer that is copied or resized counts in full.
+        tracemalloc.start()
+        try:
+            stream.read()
+            allocated.append(tracemalloc.get_traced_memory()[1])
+        finally:
+            tracemalloc.stop()
+
+    event = {"type": "HEARTBEAT", "padding": "x" * event_bytes}
     response = _stream_response(event)
     size = 4096  # what pymesos reads at once
-    assert _read_in_pieces(
-        *(response[offset : offset + size] for offset in range(0, len(response), size))
-    ) == [event]
-    # Quadratic slicing copies 8 GB here, which no machine does in this CPU time.
-    assert time.process_time() - begin < 60
+    pieces = (response[offset : offset + size] for offset in range(0, len(response), size))
+    assert _read_in_pieces(*pieces, read=read) == [event]
+    return sum(allocated)
+
+
+def test_reading_a_large_event_in_small_pieces_takes_linear_work() -> None:
+    """Four times the bytes cost four times the copies.  A quadratic decoder makes that sixteen."""
+    megabyte = 1024 * 1024
+    assert _bytes_allocated_to_read(4 * megabyte) < 6 * _bytes_allocated_to_read(megabyte)
