@@ -16,7 +16,7 @@ from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.cluster_summary import ClusterSummary, summarize
 from etcdmesos.client.clusters import Cluster, ask_schedulers, in_zookeeper, on_mesos
-from etcdmesos.client.machine import UNKNOWN, Blocker, check_machine, hidden_framework_blockers
+from etcdmesos.client.machine import UNKNOWN, Blocker, check_machines, hidden_framework_blockers
 from etcdmesos.client.master import master_of, read_master
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -145,8 +145,7 @@ def _check_machine(
     ca_file, try_https = values["admin_ca_file"], not for_master["master"]
     blockers = [
         evolve(blocker, text=f"{host}: {blocker.text}") if len(hosts) > 1 else blocker
-        for host in hosts
-        for blocker in check_machine(host, config, named, ca_file, try_https=try_https)
+        for host, blocker in check_machines(hosts, config, named, ca_file, try_https=try_https)
     ]
     machine = ",".join(hosts)
     body = {"machine": machine, "free": not blockers, "blockers": [asdict(b) for b in blockers]}

@@ -7,15 +7,16 @@ scheduler knows that a stopped member is about to restart with the data in its s
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from etcdmesos.client.clusters import Cluster, ask_schedulers, on_mesos
 from etcdmesos.client.master import read_master
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
 from etcdmesos.config.master import MasterConfig
-from etcdmesos.mesos.machines import ListedAgent, MasterSummary
+from etcdmesos.mesos.machines import ListedAgent, MasterSummary, names_host
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.mesos.resources import claim_of
 
@@ -33,28 +34,40 @@ class Blocker:
     text: str
 
 
-def check_machine(
-    machine: str,
+def check_machines(
+    machines: Sequence[str],
     config: MasterConfig,
     named: Sequence[Cluster],
     admin_ca_file: str,
     *,
     try_https: bool,
-) -> list[Blocker]:
-    """Return why `machine` is not free, for the `named` clusters and all others at the master.
+) -> Iterator[tuple[str, Blocker]]:
+    """Yield why each machine is not free, for the `named` clusters and all others at the master.
 
-    Raises BadUsage and Unreadable.
+    The master and the schedulers are asked once for all machines.  Raises BadUsage and Unreadable.
     """
-    with read_master(config, machine, try_https=try_https) as (master, summary):
-        if not summary.agents:
-            advice = "check the name, or wait until its agent has registered"
-            return [Blocker(kind=UNKNOWN, text=f"Mesos lists no agent on {machine}: {advice}")]
-        clusters = ask_schedulers(named)
-        others = [f for f in summary.frameworks if not any(_is_same(c, f) for c in clusters)]
-        clusters += on_mesos(others, admin_ca_file)
+    with read_master(config, machines, try_https=try_https) as (master, summary):
+        clusters = []
+        if summary.agents:
+            clusters = ask_schedulers(named)
+            others = [f for f in summary.frameworks if not any(_is_same(c, f) for c in clusters)]
+            clusters += on_mesos(others, admin_ca_file)
         # Scripts repeat this check, so the second long list is read only if it can matter.
-        blockers = _cluster_blockers(summary, clusters)
-        return blockers or list(_agent_blockers(master.agents(machine), clusters))
+        read_agents = cache(lambda: master.agents(machines))
+        for machine in machines:
+            if agents := _agents_on(machine, summary.agents):
+                blockers = _cluster_blockers(evolve(summary, agents=agents), clusters) or list(
+                    _agent_blockers(_agents_on(machine, read_agents()), clusters)
+                )
+            else:
+                advice = "check the name, or wait until its agent has registered"
+                text = f"Mesos lists no agent on {machine}: {advice}"
+                blockers = [Blocker(kind=UNKNOWN, text=text)]
+            yield from ((machine, blocker) for blocker in blockers)
+
+
+def _agents_on(machine: str, agents: Sequence[ListedAgent]) -> tuple[ListedAgent, ...]:
+    return tuple(agent for agent in agents if names_host(machine, agent.hostname, agent.ip))
 
 
 def _is_same(cluster: Cluster, framework: ListedFramework) -> bool:

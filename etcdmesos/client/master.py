@@ -47,18 +47,18 @@ class Master:
 
     _reader: MasterReader
 
-    def summary(self, machine: str) -> MasterSummary:
-        """Return the agents on `machine`, and all frameworks.
+    def summary(self, machines: Sequence[str]) -> MasterSummary:
+        """Return the agents on `machines`, and all frameworks.
 
         A cluster has all its tasks, including completed ones.  Other frameworks have at most one.
         """
-        summary = self._reader.read(SUMMARY_PATHS, SummaryParser(machine))
+        summary = self._reader.read(SUMMARY_PATHS, SummaryParser(machines))
         with ThreadPoolExecutor(MAX_MASTER_REQUESTS) as pool:
             return evolve(summary, frameworks=tuple(pool.map(self._with_tasks, summary.frameworks)))
 
-    def agents(self, machine: str) -> tuple[ListedAgent, ...]:
-        """Return the agents on `machine` with their volumes, also those that are still awaited."""
-        return self._reader.read(AGENTS_PATHS, SummaryParser(machine)).agents
+    def agents(self, machines: Sequence[str]) -> tuple[ListedAgent, ...]:
+        """Return the agents on `machines` with their volumes, also those that are still awaited."""
+        return self._reader.read(AGENTS_PATHS, SummaryParser(machines)).agents
 
     def _with_tasks(self, framework: ListedFramework) -> ListedFramework:
         # A cluster may have any framework name.  All its tasks have the label, so one is enough to
@@ -71,7 +71,7 @@ class Master:
 
 @contextmanager
 def read_master(
-    config: MasterConfig, machine: str = "", *, try_https: bool = False
+    config: MasterConfig, machines: Sequence[str] = (), *, try_https: bool = False
 ) -> Iterator[tuple[Master, MasterSummary]]:
     """Yield the leading master and its summary.  Raises BadUsage and Unreadable.
 
@@ -83,7 +83,7 @@ def read_master(
             MasterReader(detector, credentials=access.credentials, tls_identity=access.tls_identity)
         )
         try:
-            summary = master.summary(machine)
+            summary = master.summary(machines)
         except Unreadable as error:
             may_retry = try_https and not config.mesos_ca_file
             if not (may_retry and https_hint(MasterAddress.parse(config.master), str(error))):
@@ -91,7 +91,7 @@ def read_master(
         else:
             yield master, summary
             return
-    with read_master(evolve(config, master=f"https://{config.master}"), machine) as over_https:
+    with read_master(evolve(config, master=f"https://{config.master}"), machines) as over_https:
         yield over_https
 
 

@@ -1,10 +1,11 @@
-"""Parses a master's `/state-summary` or `/slaves` for its frameworks and one machine's agents.
+"""Parses a master's `/state-summary` or `/slaves` for its frameworks and some machines' agents.
 
 Neither lists tasks, so both are far smaller than `/state`.  Other agents are dropped one by one.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 from attrs import frozen
@@ -32,7 +33,7 @@ class ListedAgent:
 
 @frozen(kw_only=True)
 class MasterSummary:
-    """A master lists these frameworks, and these agents on the requested machine."""
+    """A master lists these frameworks, and these agents on the requested machines."""
 
     frameworks: tuple[ListedFramework, ...]
     """Without their tasks.  `/slaves` has none."""
@@ -45,9 +46,9 @@ class SummaryParser:
     Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
     """
 
-    def __init__(self, machine: str = "") -> None:
-        """Keep only the agents whose host name or IP address is `machine`, or all if it is ""."""
-        self._machine = machine.lower()
+    def __init__(self, machines: Collection[str] = ()) -> None:
+        """Keep only the agents on `machines`, or all if there are none."""
+        self._machines = machines
         self._json = JsonStreamParser(opened=self._on_opened, piece=self._on_piece, depths={})
         self._saw_agents = False
         self._frameworks: list[ListedFramework] = []
@@ -58,7 +59,7 @@ class SummaryParser:
         self._json.feed(data)
 
     def result(self) -> MasterSummary:
-        """Return the frameworks and the machine's agents.  Call this after the last `feed`."""
+        """Return the frameworks and the machines' agents.  Call this after the last `feed`."""
         self._json.finish()
         if not self._saw_agents:
             raise KeyError("slaves")
@@ -69,13 +70,19 @@ class SummaryParser:
         self._saw_agents = self._saw_agents or (path == ("slaves",) and not is_object)
 
     def _on_piece(self, path: Path, value: Any) -> None:
-        """Store `value` if it is a framework, or an agent on the machine."""
+        """Store `value` if it is a framework, or an agent on one of the machines."""
         match path:
             case ("frameworks", _):
                 self._frameworks.append(_parse_framework(value))
             case ("slaves" | "recovered_slaves" as key, _):
-                if self._machine in ("", value["hostname"].lower(), _ip_address(value)):
+                host = (value["hostname"], _ip_address(value))
+                if not self._machines or any(names_host(m, *host) for m in self._machines):
                     self._agents.append(_parse_agent(value, is_registered=key == "slaves"))
+
+
+def names_host(machine: str, hostname: str, ip: str) -> bool:
+    """Return whether `machine` is this host name, in any case, or this IP address."""
+    return machine.lower() in (hostname.lower(), ip)
 
 
 def _parse_framework(framework: Json) -> ListedFramework:

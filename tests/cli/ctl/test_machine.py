@@ -101,6 +101,19 @@ def test_several_machines_are_free_only_if_each_is(stage, mesos, blockers_on):
     assert blockers_on("host-e", responses, *then_host_d) == []
 
 
+def test_the_master_is_read_once_for_several_machines(stage, mesos, blockers_on):
+    """Each machine keeps its own result.  Only host-e has a volume, and host-x has no agent."""
+    with_volume = agent("e", reserved_resources_full={"etcd": [volume("etcd-9.fw-0")]})
+    agents = [agent("a"), agent("d"), with_volume]
+    responses = master_responses(framework(stage.url, task_on("a")), agents=agents)
+    blockers = blockers_on("host-a,host-d,HOST-E,host-x", responses)
+    assert blockers == ["member etcd-1", "volume etcd-9", "unknown"]
+    assert sorted(mesos.asked) == [
+        *("/slaves", "/state-summary"),
+        *("/tasks?framework_id=fw-1&limit=1", "/tasks?framework_id=fw-1&limit=10000"),
+    ]
+
+
 def test_a_member_between_two_tasks_blocks_its_machine(stage, blockers_on):
     """The task on host-a was killed, but the scheduler still has etcd-1 there."""
     stopped = framework(stage.url, task_on("a", state="TASK_KILLED"))
