@@ -11,12 +11,13 @@ from functools import cache
 
 from attrs import evolve, frozen
 
+from etcdmesos.adapters.mesos.master_reading import AGENTS_PATHS
 from etcdmesos.client.clusters import Cluster, ask_schedulers, on_mesos
 from etcdmesos.client.master import read_master
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
 from etcdmesos.config.master import MasterConfig
-from etcdmesos.mesos.machines import ListedAgent, MasterSummary, names_host
+from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser, names_host
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.mesos.resources import claim_of
 
@@ -46,14 +47,14 @@ def check_machines(
 
     The master and the schedulers are asked once for all machines.  Raises BadUsage and Unreadable.
     """
-    with read_master(config, machines, try_https=try_https) as (master, summary):
+    with read_master(config, machines, try_https=try_https) as (reader, summary):
         clusters = []
         if summary.agents:
             clusters = ask_schedulers(named)
             others = [f for f in summary.frameworks if not any(_is_same(c, f) for c in clusters)]
             clusters += on_mesos(others, admin_ca_file)
-        # Scripts repeat this check, so the second long list is read only if it can matter.
-        read_agents = cache(lambda: master.agents(machines))
+        # Scripts repeat this check, so the long list with volumes is read only if it can matter.
+        read_agents = cache(lambda: reader.read(AGENTS_PATHS, SummaryParser(machines)).agents)
         for machine in machines:
             if agents := _agents_on(machine, summary.agents):
                 blockers = _cluster_blockers(evolve(summary, agents=agents), clusters) or list(

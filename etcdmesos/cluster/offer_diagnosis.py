@@ -107,20 +107,11 @@ def _shortage_reason(offer: Offer, shortages: Mapping[str, str], record: Record)
     """
     if offer.agent_id not in shortages:
         return ""
-    if framework_id := _other_reserving_framework(offer, record):
-        return f"what framework {framework_id} has reserved"
+    # A reservation for a member remains even after Mesos has removed its framework.
+    owners = (claim.framework_id for claim in claims_in(offer.resources))
+    if other := next((owner for owner in owners if owner != record.installation_id), ""):
+        return f"what framework {other} has reserved"
     return shortages[offer.agent_id]
-
-
-def _other_reserving_framework(offer: Offer, record: Record) -> str:
-    """Return the ID of another framework that has reserved part of `offer` for a member, or "".
-
-    Such a reservation remains even after Mesos has removed that framework.
-    """
-    for claim in claims_in(offer.resources):
-        if claim.framework_id != record.installation_id:
-            return claim.framework_id
-    return ""
 
 
 def diagnose_missing_offers(context: Context) -> Context:

@@ -130,15 +130,6 @@ class NotFound(EtcdMesosError):
         """Whether the last cluster that was found must not be used, at least for now."""
 
 
-@frozen(kw_only=True)
-class MemberResponses:
-    """The results of asking members for a member list that a quorum has confirmed."""
-
-    lists: Sequence[MemberList] = ()
-    failures: Sequence[str] = ()
-    """One line for each member that returned no list, with the reason."""
-
-
 def merge_partial_lists(
     lists: Sequence[MemberList], previous: Cluster | None, silent_urls: Collection[str]
 ) -> Sequence[MemberList]:
@@ -180,16 +171,19 @@ def _add_members(listing: MemberList, others: Iterable[ListedMember]) -> MemberL
     return evolve(listing, members=tuple(members[member_id] for member_id in sorted(members)))
 
 
-def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: str) -> Cluster:
-    """Return the current cluster from the members' `answers`.  Raises NotFound.
+def choose_cluster(
+    lists: Sequence[MemberList], failures: Sequence[str], *, current_id: str, last_found_id: str
+) -> Cluster:
+    """Return the current cluster from the members' confirmed `lists`.  Raises NotFound.
 
     `current_id` is the cluster ID that the scheduler last announced, or else the first ID that was
     found.  If it is "", exactly one cluster must respond.  After a reseed the old members may still
     run somewhere, and only the scheduler can tell which cluster is current.
 
-    `last_found_id` is the ID that the last successful lookup returned, or "".
+    `last_found_id` is the ID that the last successful lookup returned, or "".  `failures` has one
+    line for each member that returned no list, with the reason.
     """
-    cluster_ids = sorted({listing.cluster_id for listing in answers.lists})
+    cluster_ids = sorted({listing.cluster_id for listing in lists})
     if not current_id and len(cluster_ids) > 1:
         raise NotFound(
             f"members of {len(cluster_ids)} clusters answer ({', '.join(cluster_ids)}), and no "
@@ -197,13 +191,13 @@ def choose_cluster(answers: MemberResponses, *, current_id: str, last_found_id: 
         )
     only_responding_id = cluster_ids[0] if cluster_ids else ""
     wanted_id = current_id or only_responding_id
-    for listing in answers.lists:
+    for listing in lists:
         if listing.cluster_id == wanted_id:
             cluster = Cluster.of(listing)
             if cluster.voters:
                 return cluster
     outdated = bool(last_found_id) and _seems_replaced(last_found_id, current_id, cluster_ids)
-    raise NotFound(_not_found_reason(answers, cluster_ids, wanted_id), outdated=outdated)
+    raise NotFound(_not_found_reason(failures, cluster_ids, wanted_id), outdated=outdated)
 
 
 def _seems_replaced(cluster_id: str, current_id: str, responding_ids: Collection[str]) -> bool:
@@ -217,15 +211,15 @@ def _seems_replaced(cluster_id: str, current_id: str, responding_ids: Collection
     return another_is_current or only_others_respond
 
 
-def _not_found_reason(answers: MemberResponses, cluster_ids: Sequence[str], wanted_id: str) -> str:
-    """Return why the members' `answers` have no usable list of the cluster `wanted_id`."""
+def _not_found_reason(failures: Sequence[str], cluster_ids: Sequence[str], wanted_id: str) -> str:
+    """Return why the members have sent no usable list of the cluster `wanted_id`."""
     if cluster_ids and wanted_id not in cluster_ids:
         return (
             f"no member of cluster {wanted_id} answers; a member of cluster {cluster_ids[0]} does, "
             "but the scheduler has not announced that cluster"
         )
-    if answers.failures:
-        return f"{_NO_MEMBER_LIST}: {'; '.join(sorted(set(answers.failures)))}"
+    if failures:
+        return f"{_NO_MEMBER_LIST}: {'; '.join(sorted(set(failures)))}"
     return "it has no running member yet"
 
 

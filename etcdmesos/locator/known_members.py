@@ -13,14 +13,7 @@ from attrs import define, evolve
 from etcdmesos.errors import Unavailable
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.announcement import Announcement
-from etcdmesos.locator.choice import (
-    Cluster,
-    MemberResponses,
-    NotFound,
-    Voter,
-    choose_cluster,
-    merge_partial_lists,
-)
+from etcdmesos.locator.choice import Cluster, NotFound, Voter, choose_cluster, merge_partial_lists
 from etcdmesos.locator.lookup_sources import Sources
 from etcdmesos.locator.master_schedule import MasterSchedule
 
@@ -103,11 +96,9 @@ class KnownMembers:
         if not all(listing.whole for listing in lists):
             # Some members have listed only themselves, so combine the lists of each cluster.
             lists = merge_partial_lists(lists, self.last_found, failures)
-        return choose_cluster(
-            MemberResponses(lists=lists, failures=tuple(failures.values())),
-            current_id=current_id,
-            last_found_id=self.last_found.cluster_id if self.last_found else "",
-        )
+        errors = tuple(failures.values())
+        last_found_id = self.last_found.cluster_id if self.last_found else ""
+        return choose_cluster(lists, errors, current_id=current_id, last_found_id=last_found_id)
 
 
 def _with_announced_changes(

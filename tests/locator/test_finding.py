@@ -12,7 +12,6 @@ from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.announcement import SEEDING_PHASES, Announcement, parse_announcement
 from etcdmesos.locator.choice import (
     Cluster,
-    MemberResponses,
     NotFound,
     choose_cluster,
 )
@@ -182,10 +181,11 @@ def test_only_the_current_cluster_is_ever_chosen(
     if no response is from that last one.
     """
     ids = {member_list.cluster_id for member_list in lists}
-    responses = MemberResponses(lists=lists, failures=["x: no"])
     refused: NotFound | None = None
     try:
-        chosen = choose_cluster(responses, current_id=current_id, last_found_id=last_found_id)
+        chosen = choose_cluster(
+            lists, ["x: no"], current_id=current_id, last_found_id=last_found_id
+        )
     except NotFound as error:
         refused = error
     if refused is None:
@@ -198,11 +198,11 @@ def test_only_the_current_cluster_is_ever_chosen(
 
 def test_a_reseeded_cluster_is_not_used_until_the_scheduler_reports_its_id() -> None:
     """Another cluster responds at the known endpoints, so the known cluster is outdated too."""
-    responses = MemberResponses(lists=[listing(listed(1), cluster_id=OTHER_ID)])
+    lists = [listing(listed(1), cluster_id=OTHER_ID)]
     with pytest.raises(NotFound, match="has not announced") as caught:
-        choose_cluster(responses, current_id=ID, last_found_id=ID)
+        choose_cluster(lists, [], current_id=ID, last_found_id=ID)
     assert caught.value.outdated
-    assert choose_cluster(responses, current_id=OTHER_ID, last_found_id=ID) == cluster(
+    assert choose_cluster(lists, [], current_id=OTHER_ID, last_found_id=ID) == cluster(
         1, cluster_id=OTHER_ID
     )
 
@@ -212,14 +212,14 @@ def test_surviving_members_of_a_former_cluster_are_not_used() -> None:
 
     `outdated` tells the clients to leave the former cluster nonetheless.
     """
-    responses = MemberResponses(lists=[listing(listed(1), cluster_id=ID)])
+    lists = [listing(listed(1), cluster_id=ID)]
     with pytest.raises(NotFound) as caught:
-        choose_cluster(responses, current_id=OTHER_ID, last_found_id=ID)
+        choose_cluster(lists, [], current_id=OTHER_ID, last_found_id=ID)
     assert caught.value.outdated
 
 
 def test_losing_quorum_does_not_mark_the_known_cluster_as_replaced() -> None:
     """The members may regain their quorum at any moment."""
     with pytest.raises(NotFound, match="cannot read from any member: a: timeout") as caught:
-        choose_cluster(MemberResponses(failures=["a: timeout"]), current_id=ID, last_found_id=ID)
+        choose_cluster([], ["a: timeout"], current_id=ID, last_found_id=ID)
     assert not caught.value.outdated

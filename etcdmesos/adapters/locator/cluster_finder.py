@@ -30,6 +30,7 @@ from etcdmesos.adapters.mesos.http import (
 )
 from etcdmesos.adapters.mesos.master_detection import MasterDetector, ZooKeeperMaster
 from etcdmesos.adapters.mesos.master_reading import (
+    MAX_TASKS,
     STATE_PATHS,
     SUMMARY_PATHS,
     MasterReader,
@@ -44,7 +45,7 @@ from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.locator.lookup_sources import Frameworks, SchedulerBusy, SchedulerSilent
 from etcdmesos.locator.master_schedule import Random
-from etcdmesos.mesos.master_state import FrameworksParser, StateParser
+from etcdmesos.mesos.master_state import FrameworksParser, StateParser, TasksParser
 from etcdmesos.protocol.proxy_report import TLS_PROTOCOL
 from etcdmesos.proxy.lookup import look_up
 from etcdmesos.proxy.model import FindCluster
@@ -249,7 +250,8 @@ class _NetworkSources:
         self._agent_count = len(summary.registered_agents)
         frameworks = []
         for framework in summary.frameworks:
-            tasks_by_framework = self.reader.tasks(framework.id)
+            paths = master_paths("/tasks", framework_id=framework.id, limit=MAX_TASKS)
+            tasks_by_framework = self.reader.read(paths, TasksParser())
             # Tasks of other frameworks show that the master has ignored the filter.
             if tasks_by_framework.keys() - {framework.id}:
                 raise NotThere("the master cannot list the tasks of one framework")

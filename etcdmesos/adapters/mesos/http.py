@@ -93,11 +93,6 @@ class MasterAddress:
         """
         if self.secure and location.startswith("https://"):
             location = location.removeprefix("https:")
-        return evolve(self.from_location(location), secure=self.secure)
-
-    @classmethod
-    def from_location(cls, location: str) -> MasterAddress:
-        """Parse the Location header that a non-leading master sends.  Raises BadUsage."""
         try:
             parts = urlsplit(location)
         except ValueError as error:
@@ -106,7 +101,7 @@ class MasterAddress:
             raise BadUsage(
                 f"redirected to {location[:200]!r}, which is not the HTTP address of a master"
             )
-        return cls.parse(parts.netloc)
+        return evolve(self.parse(parts.netloc), secure=self.secure)
 
 
 @frozen(kw_only=True)

@@ -38,19 +38,13 @@ from etcdmesos.adapters.mesos.http import (
 )
 from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.mesos.master_state import (
-    ListedTask,
-    MasterState,
-    QuotaParser,
-    StateParser,
-    TasksParser,
-)
+from etcdmesos.mesos.master_state import MasterState, QuotaParser, StateParser
 from etcdmesos.mesos.possible_offers import OffersParser, only_volumes
 
 T_co = TypeVar("T_co", covariant=True)
 T = TypeVar("T")
 
-_MAX_TASKS = 10_000
+MAX_TASKS = 10_000
 """This includes a cluster's completed tasks, of which a master remembers 1000 by default."""
 _REDIRECTS_MAX = 3
 _RETRY_SECONDS = 0.5
@@ -68,11 +62,6 @@ SCHEDULE_PATHS = master_paths("/maintenance/schedule")
 ROLES_PATHS = master_paths("/roles")
 AGENTS_PATHS = master_paths("/slaves")
 FLAGS_PATHS = master_paths("/flags")
-
-
-def agent_paths(agent_id: str) -> tuple[str, ...]:
-    """Return the master's URL paths that describe one agent."""
-    return master_paths("/slaves", slave_id=agent_id)
 
 
 class Unreadable(EtcdMesosError):
@@ -169,13 +158,6 @@ class MasterReader:
             state = evolve(state, quota_left=self.read(ROLES_PATHS, roles))
         # If we may view our own role, the hidden reservations belong to other roles.
         return evolve(state, may_hide_volumes=False) if roles.saw_role else state
-
-    def tasks(
-        self, framework_id: str, limit: int = _MAX_TASKS
-    ) -> Mapping[str, Sequence[ListedTask]]:
-        """Read tasks by framework ID.  An old master also lists others.  Raises Unreadable."""
-        paths = master_paths("/tasks", framework_id=framework_id, limit=limit)
-        return self.read(paths, TasksParser())
 
     def close(self) -> None:
         """Cancel the current read and all future reads, without blocking."""

@@ -21,8 +21,8 @@ from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
     StateLimits,
     Unreadable,
-    agent_paths,
     authorization_header,
+    master_paths,
 )
 from etcdmesos.cluster.state.commands import Command, ListSandbox, ReadLastWords
 from etcdmesos.cluster.state.events import Event, LastWordsRead, SandboxListed
@@ -50,9 +50,6 @@ MAX_TAIL_SCAN_BYTES = 16 * CHUNK_BYTES
 
 _MAX_RESPONSE_BYTES = 8 * CHUNK_BYTES
 """The response size limit.  JSON escaping can expand one byte to six."""
-
-
-_CLOSE_SECONDS = 2.0
 
 
 _STATUS_HINTS = {
@@ -179,9 +176,8 @@ class Sandboxes:
         """Look up the agent's address at the master.  Raises Unreadable."""
         # With HTTPS, use the agent's hostname, because certificates are issued for names.
         secure = (self._detector.leader_address() or "").startswith("https://")
-        address = self._master.read(
-            agent_paths(agent_id), AgentAddressParser(agent_id, by_name=secure)
-        )
+        paths = master_paths("/slaves", slave_id=agent_id)
+        address = self._master.read(paths, AgentAddressParser(agent_id, by_name=secure))
         if not address:
             raise Unreadable(f"agent {agent_id} is not connected to the master")
         try:
@@ -257,7 +253,6 @@ class StderrTailReader(Port):
 
     carries_out = (ReadLastWords,)
     harmless = carries_out
-    close_seconds = _CLOSE_SECONDS
 
     def __init__(self, sandboxes: Sandboxes, post: Post[Event]) -> None:
         """Read dead executors' stderr (their "last words") from `sandboxes`, on its own thread."""
@@ -281,7 +276,6 @@ class SandboxLister(Port):
 
     carries_out = (ListSandbox,)
     harmless = carries_out
-    close_seconds = _CLOSE_SECONDS
 
     def __init__(self, sandboxes: Sandboxes, post: Post[Event]) -> None:
         super().__init__(post, OrderedWorker("sandbox-listing"))

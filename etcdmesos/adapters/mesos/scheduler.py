@@ -25,7 +25,7 @@ from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
     StateLimits,
     Unreadable,
-    agent_paths,
+    master_paths,
 )
 from etcdmesos.cluster.state.commands import (
     MESOS_CALLS,
@@ -328,8 +328,8 @@ def _agents_with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[st
     capable = set()
     try:
         for agent_id in sorted({task.agent_id for task in tasks if task.reserve or task.create}):
-            capabilities = reader.read(agent_paths(agent_id), CapabilitiesParser(agent_id))
-            if _OPERATION_FEEDBACK in capabilities:
+            paths = master_paths("/slaves", slave_id=agent_id)
+            if _OPERATION_FEEDBACK in reader.read(paths, CapabilitiesParser(agent_id)):
                 capable.add(agent_id)
     except Unreadable as error:
         logger.info("operations are sent without ids", extra={"reason": str(error)})

@@ -27,8 +27,6 @@ from etcdmesos.mesos.offers import ScheduleParser
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-_CLOSE_SECONDS = 2.0
-
 
 def wall_clock_offset() -> float:
     """Return the offset that converts the controller's monotonic time to Unix time."""
@@ -44,7 +42,6 @@ class MasterStateReader(Port):
 
     carries_out = (ReadMasterState, ReadMaintenance)
     harmless = carries_out
-    close_seconds = _CLOSE_SECONDS
 
     def __init__(
         self,
