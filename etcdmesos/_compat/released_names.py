@@ -483,7 +483,6 @@ MODULES: Mapping[str, str] = {
     "etcdmesos.simulation.simulated.zookeeper.election": "etcdmesos.simulation.simulated.zookeeper.record_store",
     "etcdmesos.simulation.simulated.zookeeper.requests": "etcdmesos.simulation.simulated.zookeeper.service",
     "etcdmesos.simulation.simulated.zookeeper.tree": "etcdmesos.simulation.simulated.zookeeper.service",
-    "etcdmesos.simulation.sweep.cases": "etcdmesos.simulation.sweep.fault_cases",
     "etcdmesos.simulation.trace": "etcdmesos.simulation.observers.narrator",
     "etcdmesos.simulation.trial_program": "etcdmesos.simulation.engine.trial_program",
     "etcdmesos.simulation.virtual_world": "etcdmesos.simulation.engine.virtual_world",
