@@ -20,15 +20,7 @@ from etcdmesos.cluster.queries.new_cluster import (
 )
 from etcdmesos.cluster.queries.own_data import exited_with_data
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.state.commands import (
-    DeleteRecord,
-    LoadRecord,
-    PutRecordAside,
-    ReadMasterState,
-    Reconcile,
-    Subscribe,
-    Teardown,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.asking import deterministic_jitter, with_jitter
@@ -45,7 +37,7 @@ def plan_connections(context: Context) -> Context:
     has_led_before = bool(leadership.epoch)
     if not leadership.held and has_led_before:
         return context  # Leadership is suspended: wait until it is confirmed or lost.
-    removal_in_progress = context.model.under_way(Teardown, DeleteRecord, PutRecordAside)
+    removal_in_progress = context.model.under_way(c.Teardown, c.DeleteRecord, c.PutRecordAside)
     if removal_in_progress or store.unreadable:
         return context
     if store.rebuilding and not is_half_rebuilt(context.model.record):
@@ -53,7 +45,7 @@ def plan_connections(context: Context) -> Context:
     if not context.model.may_change_record:
         if context.now < store.next_load_at:
             return context.wake_by(store.next_load_at)
-        return context.ask(LoadRecord())
+        return context.ask(c.LoadRecord())
     if mesos.framework_removed or context.model.framework_uninstalled:
         return context
     if mesos.subscribed:
@@ -76,7 +68,7 @@ def _save_role(context: Context, role: str) -> Context:
 def _plan_subscription(context: Context) -> Context:
     """Subscribe to Mesos when due.  A new framework first waits until it may start a cluster."""
     model = context.model
-    if model.under_way(Subscribe):
+    if model.under_way(c.Subscribe):
         return context
     if context.now < model.mesos.subscribe_at:
         return context.wake_by(model.mesos.subscribe_at)
@@ -91,7 +83,7 @@ def _plan_subscription(context: Context) -> Context:
         # Mesos would offer every free agent at once.  A cluster that has members rarely needs any,
         # and `plan_offers` revives offers if it does.
         suppressed = same_role and bool(record.members) and not record.uninstalling
-        return context.ask(Subscribe(framework_id=record.framework_id, suppressed=suppressed))
+        return context.ask(c.Subscribe(framework_id=record.framework_id, suppressed=suppressed))
     if blocker.code in (
         Code.FRAMEWORK_NAME_TAKEN,
         Code.CLUSTER_EXISTED,
@@ -100,7 +92,7 @@ def _plan_subscription(context: Context) -> Context:
     ):
         # Another scheduler may have become active and created that cluster.  If so, the stored
         # record shows that it has taken over.
-        context = context.ask(LoadRecord(), every=model.settings.reconcile_most)
+        context = context.ask(c.LoadRecord(), every=model.settings.reconcile_most)
     # A new cluster's blocker causes polling by itself.  Replacing a removed framework does not.
     return poll_master_state(context, needed=bool(model.record.first_framework_id))
 
@@ -128,8 +120,8 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         or _agents_may_be_deactivated(context.model, context.now)
         or any(context.model.has_exited(member) for member in members_without_config)
     )
-    command = ReadMasterState(subscription=mesos.subscription_number)
-    if context.model.under_way(ReadMasterState) == command:
+    command = c.ReadMasterState(subscription=mesos.subscription_number)
+    if context.model.under_way(c.ReadMasterState) == command:
         return context
     if urgent:
         return _read_state_with_backoff(context, command, max_wait=settings.reconcile_most)
@@ -154,7 +146,7 @@ def _drop_state_after_long_wait(context: Context) -> Context:
 
 
 def _read_state_with_backoff(
-    context: Context, command: ReadMasterState, max_wait: float
+    context: Context, command: c.ReadMasterState, max_wait: float
 ) -> Context:
     """Send `command` if it is due, and double the wait for the next read, up to `max_wait`."""
     mesos = context.model.mesos
@@ -226,8 +218,10 @@ def _reconcile_unreported_tasks(context: Context) -> Context:
     updated = evolve(mesos, reconcile_at=context.now + mesos.reconcile_wait, reconcile_wait=wait)
     if mesos.reconcile_wait > 2 * context.model.settings.reconcile_first:
         # The answer may take minutes, and other tasks could prove the record outdated meanwhile.
-        context = context.emit(Reconcile(tasks=()))
-    return context.update(mesos=updated).wake_by(updated.reconcile_at).emit(Reconcile(tasks=tasks))
+        context = context.emit(c.Reconcile(tasks=()))
+    return (
+        context.update(mesos=updated).wake_by(updated.reconcile_at).emit(c.Reconcile(tasks=tasks))
+    )
 
 
 def _reconcile_unreachable_tasks(context: Context) -> Context:
@@ -249,7 +243,7 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
     max_wait = model.settings.reconcile_most
     wait = min(mesos.reconcile_unreachable_wait * 2, max_wait)
     updated = evolve(mesos, reconcile_unreachable_at=next_at, reconcile_unreachable_wait=wait)
-    return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=tasks))
+    return context.update(mesos=updated).wake_by(next_at).emit(c.Reconcile(tasks=tasks))
 
 
 def _task_and_agent_ids(model: Model, task_ids: Collection[str]) -> tuple[tuple[str, str], ...]:
@@ -274,4 +268,4 @@ def _reconcile_all_tasks(context: Context) -> Context:
         return context.wake_by(mesos.reconcile_all_at)
     next_at = context.now + context.model.settings.reconcile_all
     updated = evolve(mesos, reconcile_all_at=next_at)
-    return context.update(mesos=updated).wake_by(next_at).emit(Reconcile(tasks=()))
+    return context.update(mesos=updated).wake_by(next_at).emit(c.Reconcile(tasks=()))

@@ -26,17 +26,8 @@ from etcdmesos.executor import (
     snapshots,
     termination,
 )
+from etcdmesos.executor import commands as c
 from etcdmesos.executor.agent import subscription_timed_out
-from etcdmesos.executor.commands import (
-    DATA_OPERATIONS,
-    FetchSnapshot,
-    Prepare,
-    RestoreSeed,
-    RunCopy,
-    SignalEtcd,
-    StartEtcd,
-    WriteExtended,
-)
 from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE, count_crash, holds_data
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
 from etcdmesos.executor.holding import etcd_must_not_run
@@ -83,7 +74,7 @@ def agent_drained(context: Context) -> bool:
 def preparation_failed(context: Context) -> bool:
     """Return whether the event reports that the Prepare command failed."""
     event = context.event
-    return isinstance(event, CommandFailed) and isinstance(event.command, Prepare)
+    return isinstance(event, CommandFailed) and isinstance(event.command, c.Prepare)
 
 
 def logged_own_removal(context: Context) -> bool:
@@ -127,7 +118,7 @@ def restart_due(context: Context) -> bool:
 def etcd_stopped_and_data_idle(context: Context) -> bool:
     """Return whether no etcd process exists, and no operation is working on the data."""
     model = context.model
-    return model.etcd.process is Process.NONE and not model.under_way(*DATA_OPERATIONS)
+    return model.etcd.process is Process.NONE and not model.under_way(*c.DATA_OPERATIONS)
 
 
 def must_not_run(context: Context) -> bool:
@@ -143,11 +134,11 @@ def may_run(context: Context) -> bool:
     """
     model = context.model
     etcd = model.etcd
-    if etcd_must_not_run(model) or model.under_way(*DATA_OPERATIONS):
+    if etcd_must_not_run(model) or model.under_way(*c.DATA_OPERATIONS):
         return False
     in_progress = commands_to_save(model.commands_asked)
     signal_in_progress = any(
-        isinstance(command, SignalEtcd) and command.run == etcd.run for command in in_progress
+        isinstance(command, c.SignalEtcd) and command.run == etcd.run for command in in_progress
     )
     about_to_exit = etcd.stopping or signal_in_progress
     return etcd.process is Process.NONE or not about_to_exit
@@ -174,7 +165,7 @@ def snapshot_work_requested(context: Context) -> bool:
 
 def snapshot_work_finished(context: Context) -> bool:
     """Return whether the stopped member has finished making a snapshot for a reseed, or failed."""
-    return not (snapshot_work_requested(context) or context.model.under_way(*DATA_OPERATIONS))
+    return not (snapshot_work_requested(context) or context.model.under_way(*c.DATA_OPERATIONS))
 
 
 def seed_requested(context: Context) -> bool:
@@ -190,7 +181,7 @@ def seed_cancelled(context: Context) -> bool:
 def restore_failed(context: Context) -> bool:
     """Return whether the event reports a failure to restore the snapshot for a new cluster."""
     event = context.event
-    return isinstance(event, CommandFailed) and isinstance(event.command, RestoreSeed)
+    return isinstance(event, CommandFailed) and isinstance(event.command, c.RestoreSeed)
 
 
 def nothing_to_report(context: Context) -> bool:
@@ -232,10 +223,10 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
     This is a second line of defence, independent of the code that chose the commands.
     """
     model = step.model
-    starts = [command for command in step.commands if isinstance(command, StartEtcd)]
+    starts = [command for command in step.commands if isinstance(command, c.StartEtcd)]
     if starts:
         _check_starts(model, starts)
-    data_in_use = model.etcd.process is not Process.NONE or model.under_way(*DATA_OPERATIONS)
+    data_in_use = model.etcd.process is not Process.NONE or model.under_way(*c.DATA_OPERATIONS)
     final_update_queued = any(update.last for update in model.updates)
     if data_in_use and final_update_queued:
         raise InvariantBroken("the final status would be reported before etcd was reaped")
@@ -243,11 +234,11 @@ def check(before: Model, step: Step[Model, ExecutorRecord]) -> None:
         raise InvariantBroken("the epoch would decrease")
     _check_hold(step, starts_etcd=bool(starts))
     for command in step.commands:
-        if isinstance(command, RestoreSeed):
+        if isinstance(command, c.RestoreSeed):
             _check_seed(model, command)
 
 
-def _check_starts(model: Model, starts: list[StartEtcd]) -> None:
+def _check_starts(model: Model, starts: list[c.StartEtcd]) -> None:
     """Raise InvariantBroken if `starts` would run a second etcd, or one that must stay stopped."""
     # Each start of etcd has a number, `run`.  Run N may start only after run N - 1 was reaped.
     next_run = model.etcd.last_reaped_run + 1
@@ -266,12 +257,12 @@ def _check_hold(step: Step[Model, ExecutorRecord], starts_etcd: bool) -> None:
     model = step.model
     if starts_etcd:
         _check_data_is_ready(model)
-    operations = [command for command in step.commands if isinstance(command, DATA_OPERATIONS)]
+    operations = [command for command in step.commands if isinstance(command, c.DATA_OPERATIONS)]
     etcd_may_be_running = model.etcd.process is not Process.NONE
     if len(operations) > 1 or (operations and etcd_may_be_running):
         raise InvariantBroken("an operation would start on data that is in use")
     needs_hold = any(
-        isinstance(command, RunCopy | FetchSnapshot | WriteExtended) for command in operations
+        isinstance(command, c.RunCopy | c.FetchSnapshot | c.WriteExtended) for command in operations
     )
     if needs_hold and model.record.held is None:
         raise InvariantBroken("etcd would run on a copy of a member that is not held")
@@ -281,13 +272,13 @@ def _check_data_is_ready(model: Model) -> None:
     """Raise InvariantBroken if etcd must wait for a reseed or restore before it starts."""
     if model.record.held is not None:
         raise InvariantBroken("etcd would be started while the member is held")
-    if model.reseed.must_undo_seed or model.under_way(*DATA_OPERATIONS):
+    if model.reseed.must_undo_seed or model.under_way(*c.DATA_OPERATIONS):
         raise InvariantBroken("etcd would be started on data that another operation is using")
     if model.spec is not None and model.spec.restores:
         raise InvariantBroken("etcd would be started empty instead of from the backup")
 
 
-def _check_seed(model: Model, command: RestoreSeed) -> None:
+def _check_seed(model: Model, command: c.RestoreSeed) -> None:
     """Raise InvariantBroken unless this snapshot (the seed) may replace the member's data.
 
     etcd must be held (kept stopped), and the executor's saved record must already name this reseed.

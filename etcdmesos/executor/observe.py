@@ -7,41 +7,12 @@ import json
 from attrs import evolve
 
 from etcdmesos.etcd.failures import failure_kind
+from etcdmesos.executor import commands as c
+from etcdmesos.executor import events as e
 from etcdmesos.executor.agent import subscribe_retry_delay
 from etcdmesos.executor.backups import handle_upload_failure
 from etcdmesos.executor.certificates import handle_install_result
-from etcdmesos.executor.commands import (
-    FetchSnapshot,
-    FetchTool,
-    InstallCertificate,
-    ProbeMember,
-    PutBack,
-    ReadLog,
-    RemoveKept,
-    RestoreSeed,
-    RunCopy,
-    SaveSnapshot,
-    SendBackup,
-    SendUpdate,
-    SignalEtcd,
-    StartEtcd,
-    Subscribe,
-    WriteExtended,
-)
 from etcdmesos.executor.crashes import describe_exit, mark_etcd_exited
-from etcdmesos.executor.events import (
-    CommandDone,
-    CommandFailed,
-    CommandUnknown,
-    Disconnected,
-    EtcdExited,
-    EtcdPrepared,
-    EtcdStarted,
-    MemberProbed,
-    TaskLaunched,
-    UpdateAcknowledged,
-    UpdateRefused,
-)
 from etcdmesos.executor.holding import (
     handle_deletion_result,
     handle_seed_undone,
@@ -80,7 +51,7 @@ def handle_subscribed(context: Context) -> Context:
     """
     command = context.ended  # the command whose result this event is
     listed_uuids = (
-        [update.uuid for update in command.updates] if isinstance(command, Subscribe) else []
+        [update.uuid for update in command.updates] if isinstance(command, c.Subscribe) else []
     )
     updates = tuple(
         evolve(update, accepted_at=context.now)
@@ -98,7 +69,7 @@ def handle_disconnected(context: Context) -> Context:
 
     The agent may be down for days, so the reason is logged only when it changes.
     """
-    event = event_of(context, Disconnected)
+    event = event_of(context, e.Disconnected)
     link = context.model.link
     reason = event.reason
     pause = subscribe_retry_delay(context.model.settings, link.failed_attempts + 1)
@@ -116,7 +87,7 @@ def handle_disconnected(context: Context) -> Context:
 
 def handle_update_acknowledged(context: Context) -> Context:
     """Forget a status update that the agent has stored."""
-    event = event_of(context, UpdateAcknowledged)
+    event = event_of(context, e.UpdateAcknowledged)
     task = context.model.task
     if task is not None and task.id == event.task_id:
         task = evolve(task, acknowledged=True)
@@ -128,7 +99,7 @@ def handle_update_acknowledged(context: Context) -> Context:
 
 def drop_refused_update(context: Context) -> Context:
     """Drop a status update that the agent will never accept, so that it blocks no later ones."""
-    event = event_of(context, UpdateRefused)
+    event = event_of(context, e.UpdateRefused)
     updates = context.model.updates
     states = [update.state for update in updates if update.uuid == event.uuid]
     return context.update(
@@ -139,7 +110,7 @@ def drop_refused_update(context: Context) -> Context:
 
 def accept_task(context: Context) -> Context:
     """Accept the launched task, and record the epoch of the scheduler that launched it."""
-    event = event_of(context, TaskLaunched)
+    event = event_of(context, e.TaskLaunched)
     spec = MemberSpec.from_json(event.data)
     record = evolve(
         context.model.record,
@@ -189,7 +160,7 @@ def _hold_from_launch(context: Context, spec: MemberSpec) -> Context:
 
 def handle_etcd_prepared(context: Context) -> Context:
     """Record etcd's version, listen address and memory limit, and any files of old reseeds."""
-    prepared = event_of(context, EtcdPrepared)
+    prepared = event_of(context, e.EtcdPrepared)
     spec = context.model.spec
     assert spec is not None
     return context.update(
@@ -204,7 +175,7 @@ def handle_etcd_prepared(context: Context) -> Context:
 
 def handle_etcd_started(context: Context) -> Context:
     """Record that the etcd process has started, and probe it immediately."""
-    event = event_of(context, EtcdStarted)
+    event = event_of(context, e.EtcdStarted)
     context = context.with_etcd(
         process=Process.ALIVE, pid=event.pid, started_at=context.now, probe_at=context.now
     )
@@ -217,7 +188,7 @@ def handle_etcd_started(context: Context) -> Context:
 
 def handle_requested_exit(context: Context) -> Context:
     """Record that etcd has exited as requested, and forget its last status."""
-    exited = event_of(context, EtcdExited)
+    exited = event_of(context, e.EtcdExited)
     description = describe_exit(exited.wait_status, exited.log_tail)
     return mark_etcd_exited(context).update(log_message=f"etcd {description}")
 
@@ -237,7 +208,7 @@ def mark_serving(context: Context) -> Context:
 
 def handle_member_probed(context: Context) -> Context:
     """Record the status that etcd reported, unless it comes from an earlier process."""
-    event = event_of(context, MemberProbed)
+    event = event_of(context, e.MemberProbed)
     etcd = context.model.etcd
     if event.run != etcd.run or etcd.process is not Process.ALIVE:
         return context
@@ -284,7 +255,7 @@ def _probe_interval(model: Model, now: float) -> float:
 
 # Command results that have no event of their own
 
-OUTCOMES = (CommandDone, CommandFailed, CommandUnknown)
+OUTCOMES = (e.CommandDone, e.CommandFailed, e.CommandUnknown)
 
 
 def start_failed(context: Context) -> bool:
@@ -292,8 +263,8 @@ def start_failed(context: Context) -> bool:
     event = context.event
     etcd = context.model.etcd
     return (
-        isinstance(event, CommandFailed)
-        and isinstance(event.command, StartEtcd)
+        isinstance(event, e.CommandFailed)
+        and isinstance(event.command, c.StartEtcd)
         and event.command.run == etcd.run
         and etcd.process is Process.ASKED
     )
@@ -309,32 +280,39 @@ def handle_command_result(context: Context) -> Context:
     assert isinstance(event, OUTCOMES)
     error = getattr(event, "reason", "")  # empty after a success
     match event.command:
-        case SendUpdate(update=update):
+        case c.SendUpdate(update=update):
             return _handle_update_result(
-                context, update.uuid, accepted=isinstance(event, CommandDone)
+                context, update.uuid, accepted=isinstance(event, e.CommandDone)
             )
-        case ProbeMember(run=run) if run == etcd.run:
+        case c.ProbeMember(run=run) if run == etcd.run:
             return _handle_probe_failure(context)
-        case Subscribe():
+        case c.Subscribe():
             # The command was dropped because the record could not be saved.  Retry after a pause.
             return context.with_link(retry_at=context.now + UPDATE_RETRY_SECONDS)
-        case SignalEtcd(run=run) if run == etcd.run and isinstance(event, CommandFailed):
+        case c.SignalEtcd(run=run) if run == etcd.run and isinstance(event, e.CommandFailed):
             return context.with_etcd(last_signal=0)  # forget the signal, so that it is sent again
-        case SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
+        case c.SignalEtcd(run=run) if run == etcd.run and etcd.process is Process.ALIVE:
             return context.with_etcd(stopping=True)
-        case StartEtcd() if start_failed(context):
+        case c.StartEtcd() if start_failed(context):
             return mark_etcd_exited(context)
-        case SaveSnapshot() | ReadLog() | RunCopy() | FetchSnapshot() | RestoreSeed() | PutBack():
+        case (
+            c.SaveSnapshot()
+            | c.ReadLog()
+            | c.RunCopy()
+            | c.FetchSnapshot()
+            | c.RestoreSeed()
+            | c.PutBack()
+        ):
             return _handle_reseed_result(context, event.command, event)
-        case WriteExtended(order=extend):
+        case c.WriteExtended(order=extend):
             return handle_extend_failure(context, extend, error)
-        case RemoveKept() as command:
+        case c.RemoveKept() as command:
             return handle_deletion_result(context, command, error)
-        case InstallCertificate():
+        case c.InstallCertificate():
             return handle_install_result(context, error)
-        case FetchTool() if not isinstance(event, CommandDone):
+        case c.FetchTool() if not isinstance(event, e.CommandDone):
             return context.update(fetch_tool_at=context.now + TOOL_RETRY_SECONDS)
-        case SendBackup(name=name):
+        case c.SendBackup(name=name):
             return handle_upload_failure(context, name, error)
         case _:
             return context
@@ -355,25 +333,25 @@ def _handle_probe_failure(context: Context) -> Context:
 
 
 def _handle_reseed_result(
-    context: Context, command: Command, event: CommandDone | CommandFailed | CommandUnknown
+    context: Context, command: Command, event: e.CommandDone | e.CommandFailed | e.CommandUnknown
 ) -> Context:
     """Apply the failure of a reseed operation, or the success of a reseed's rollback (PutBack).
 
     The other operations report their success with an event of their own.
     """
-    reason = "" if isinstance(event, CommandDone) else event.reason
+    reason = "" if isinstance(event, e.CommandDone) else event.reason
     match command:
-        case SaveSnapshot():
+        case c.SaveSnapshot():
             return handle_snapshot_failure(context, command.generation, reason)
-        case ReadLog():
+        case c.ReadLog():
             return handle_unreadable_log(context, reason)
-        case RunCopy():
+        case c.RunCopy():
             return handle_copy_failure(context, reason)
-        case FetchSnapshot(url=url):
+        case c.FetchSnapshot(url=url):
             return handle_fetch_failure(context, url, reason)
-        case PutBack() if isinstance(event, CommandDone):
+        case c.PutBack() if isinstance(event, e.CommandDone):
             return handle_seed_undone(context, command)
-        case PutBack():
+        case c.PutBack():
             return handle_undo_failure(context, reason)
         case _:
             return context

@@ -12,16 +12,8 @@ from itertools import takewhile
 from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, RECENT_LOG_SHARE, DiskBudget
 from etcdmesos.etcd.members import etcd_tls_options
 from etcdmesos.etcd.versions import option_arguments, option_name
+from etcdmesos.executor import commands as c
 from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE, lacks_certificate
-from etcdmesos.executor.commands import (
-    AwaitedPeer,
-    FetchTool,
-    OwnData,
-    Prepare,
-    ProbeMember,
-    SignalEtcd,
-    StartEtcd,
-)
 from etcdmesos.executor.model import Context, Process
 from etcdmesos.executor.settings import PEER_WAIT_SECONDS
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -33,14 +25,14 @@ def plan_preparation(context: Context) -> Context:
     model = context.model
     spec = model.spec
     assert spec is not None
-    own_data = OwnData(
+    own_data = c.OwnData(
         sandbox=spec.data_from,
         member_id=spec.member_id,
         new_sandbox=model.settings.sandbox,
         stop_executor=model.settings.stops_earlier_task,
     )
     return context.ask(
-        Prepare(
+        c.Prepare(
             data_directory=model.data_directory,
             host=spec.host,
             # The etcd that is to be stopped may still have the ports.
@@ -62,7 +54,7 @@ def plan_start(context: Context) -> Context:
     disk_bytes = model.task.disk_bytes if model.task is not None else 0
     is_first_start = run == 1
     return context.with_etcd(process=Process.ASKED, run=run).emit(
-        StartEtcd(
+        c.StartEtcd(
             run=run,
             arguments=command_line(
                 model.spec,
@@ -80,7 +72,7 @@ def plan_start(context: Context) -> Context:
     )
 
 
-def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
+def _peer_to_wait_for(spec: MemberSpec) -> c.AwaitedPeer | None:
     """Return the previous member in `--initial-cluster`, if a new cluster is being bootstrapped.
 
     A bootstrapping etcd opens its peer port, but answers there only after it has queried the other
@@ -95,7 +87,7 @@ def _peer_to_wait_for(spec: MemberSpec) -> AwaitedPeer | None:
     if not earlier_urls:
         return None
     # Later members wait longer, so they still start one by one if the first is missing.
-    return AwaitedPeer(url=earlier_urls[-1], seconds=PEER_WAIT_SECONDS * len(earlier_urls))
+    return c.AwaitedPeer(url=earlier_urls[-1], seconds=PEER_WAIT_SECONDS * len(earlier_urls))
 
 
 def plan_probe(context: Context) -> Context:
@@ -107,7 +99,7 @@ def plan_probe(context: Context) -> Context:
         return context
     if context.now < etcd.probe_at:
         return context.wake_by(etcd.probe_at)
-    return context.ask(ProbeMember(run=etcd.run, client_url=spec.client_url))
+    return context.ask(c.ProbeMember(run=etcd.run, client_url=spec.client_url))
 
 
 def plan_tool_download(context: Context) -> Context:
@@ -118,7 +110,7 @@ def plan_tool_download(context: Context) -> Context:
         return context
     if context.now < fetch_at:
         return context.wake_by(fetch_at)
-    return context.update(fetch_tool_at=None).emit(FetchTool(tool=tool))
+    return context.update(fetch_tool_at=None).emit(c.FetchTool(tool=tool))
 
 
 def plan_restart(context: Context) -> Context:
@@ -140,7 +132,7 @@ def plan_stop(context: Context) -> Context:
     if etcd.last_signal in (stop_signal, signal.SIGKILL):
         return context  # this signal or a stronger one was sent already
     commands_before = context.commands
-    context = context.ask(SignalEtcd(run=etcd.run, signal=stop_signal))
+    context = context.ask(c.SignalEtcd(run=etcd.run, signal=stop_signal))
     # `ask` sends nothing while the same command is in progress or waits for a retry.
     was_sent = context.commands != commands_before
     return context.with_etcd(last_signal=stop_signal) if was_sent else context

@@ -11,15 +11,8 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.etcd.raft_log import Tail
+from etcdmesos.executor import commands as c
 from etcdmesos.executor.certificates import lacks_certificate
-from etcdmesos.executor.commands import (
-    DATA_OPERATIONS,
-    FetchSnapshot,
-    RestoreSeed,
-    RunCopy,
-    SaveSnapshot,
-    WriteExtended,
-)
 from etcdmesos.executor.events import CommandFailed, SeedRestored, SnapshotExtended, SnapshotSaved
 from etcdmesos.executor.holding import (
     SNAPSHOT_FOLDER,
@@ -52,7 +45,7 @@ def handle_snapshot_saved(context: Context) -> Context:
     reseed = model.reseed
     snapshot = event.snapshot
     finished_work = context.ended  # the command that this event completes
-    if isinstance(finished_work, RunCopy):
+    if isinstance(finished_work, c.RunCopy):
         # The snapshot is from an etcd that ran on a copy of the data.  That etcd has also applied
         # the tail: the last log entries, which are not known to be committed.
         snapshot = evolve(snapshot, tail=finished_work.tail)
@@ -83,7 +76,7 @@ def handle_snapshot_extended(context: Context) -> Context:
     context = context.with_reseed(kept=kept_paths).update(log_message=message)
     finished_work = context.ended  # the command that this event completes
     pending_order = reseed.extend  # the scheduler's current order to extend the snapshot
-    if not isinstance(finished_work, WriteExtended) or finished_work.order != pending_order:
+    if not isinstance(finished_work, c.WriteExtended) or finished_work.order != pending_order:
         return context  # the order was cancelled, or replaced by another
     tail = finished_work.snapshot.tail
     if tail is not None:
@@ -131,11 +124,11 @@ def plan_snapshot(context: Context) -> Context:
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
-    saving = model.under_way(SaveSnapshot)
+    saving = model.under_way(c.SaveSnapshot)
     if saving or not reseed.snapshot_wanted or model.etcd.process is not Process.ALIVE:
         return context
     return context.with_reseed(snapshot_wanted=False).ask(
-        SaveSnapshot(
+        c.SaveSnapshot(
             generation=model.record.generation,
             client_url=model.spec.client_url,
             path=f"{SNAPSHOT_FOLDER}/{model.record.generation}/snapshot.db",
@@ -155,10 +148,10 @@ def plan_snapshot_work(context: Context) -> Context:
     model = context.model
     reseed = model.reseed
     assert model.spec is not None
-    operation = model.under_way(*DATA_OPERATIONS)
+    operation = model.under_way(*c.DATA_OPERATIONS)
     if model.record.held is None and operation:
         return cancel_data_operation(context)  # the reseed is over, and etcd must restart
-    if isinstance(operation, WriteExtended):
+    if isinstance(operation, c.WriteExtended):
         still_wanted = operation.order == reseed.extend
         return context if still_wanted else cancel_data_operation(context)
     if reseed.extend is not None:
@@ -179,7 +172,7 @@ def _start_etcd_on_copy(context: Context) -> Context:
     generation = model.record.generation
     log_end = reseed.log_end or LogEnd()
     return context.ask(
-        RunCopy(
+        c.RunCopy(
             generation=generation,
             data_directory=model.data_directory,
             copy_directory=f"{SNAPSHOT_FOLDER}/{generation}/copy",
@@ -223,7 +216,7 @@ def _start_log_replay(context: Context, command: ExtendSnapshot) -> Context:
     # Do not overwrite the previous result, which the scheduler may still choose.
     if reseed.extended is not None and reseed.extended.path == path:
         path = f"{SNAPSHOT_FOLDER}/{command.generation}/extended-again.db"
-    write = WriteExtended(
+    write = c.WriteExtended(
         order=command,
         snapshot=reseed.snapshot,
         path=path,
@@ -239,12 +232,12 @@ def _plan_fetch(context: Context, command: FetchBackup) -> Context:
     A download from another URL is cancelled too, because its scheduler may have exited.
     """
     generation = context.model.record.generation
-    operation = context.model.under_way(*DATA_OPERATIONS)
+    operation = context.model.under_way(*c.DATA_OPERATIONS)
     if operation:
-        same_download = isinstance(operation, FetchSnapshot) and operation.url == command.url
+        same_download = isinstance(operation, c.FetchSnapshot) and operation.url == command.url
         return context if same_download else cancel_data_operation(context)
     return context.ask(
-        FetchSnapshot(
+        c.FetchSnapshot(
             generation=generation,
             url=command.url,
             size=command.size,
@@ -310,7 +303,7 @@ def plan_restore(context: Context) -> Context:
     reseed = model.reseed
     spec = model.spec
     # Only one operation may work on the data at a time.
-    if model.under_way(*DATA_OPERATIONS):
+    if model.under_way(*c.DATA_OPERATIONS):
         order_was_cancelled = reseed.seed is None
         return cancel_data_operation(context) if order_was_cancelled else context
     order = reseed.seed
@@ -338,7 +331,7 @@ def plan_restore(context: Context) -> Context:
         context.with_record(seeded=order.generation)
         .with_reseed(etcd_ran_on_seed=False, original=original, kept=(*reseed.kept, original_path))
         .ask(
-            RestoreSeed(
+            c.RestoreSeed(
                 generation=order.generation,
                 tool=order.tool,
                 snapshot=chosen.path,

@@ -8,20 +8,13 @@ from __future__ import annotations
 from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.executor import events as e
 from etcdmesos.executor.agent import queue_update
 from etcdmesos.executor.crashes import (
     DATA_GONE_MESSAGE,
     describe_crash,
     describe_exit,
     mark_etcd_exited,
-)
-from etcdmesos.executor.events import (
-    CommandFailed,
-    DataMissing,
-    EtcdExited,
-    KillAsked,
-    ShutdownAsked,
-    TaskLaunched,
 )
 from etcdmesos.executor.model import Context, StatusContent, Task
 from etcdmesos.executor.settings import RESTARTS_MAX
@@ -36,7 +29,7 @@ REASON_TASK_INVALID = "REASON_TASK_INVALID"
 def launch_blocker(context: Context) -> str:
     """Return why the task that was just launched is invalid, or "" if it is valid."""
     try:
-        spec = MemberSpec.from_json(event_of(context, TaskLaunched).data)
+        spec = MemberSpec.from_json(event_of(context, e.TaskLaunched).data)
     except EtcdMesosError as error:
         return str(error)
     if spec.epoch < context.model.record.epoch:
@@ -49,7 +42,7 @@ def launch_blocker(context: Context) -> str:
 
 def refuse_task(context: Context) -> Context:
     """Fail a task that does not describe a valid member."""
-    event = event_of(context, TaskLaunched)
+    event = event_of(context, e.TaskLaunched)
     return _fail_task(
         context.update(task=Task(id=event.task_id, info=event.task_info)),
         message=launch_blocker(context),
@@ -59,7 +52,7 @@ def refuse_task(context: Context) -> Context:
 
 def refuse_second_task(context: Context) -> Context:
     """Fail a second task, because an executor runs only one member.  The first task continues."""
-    event = event_of(context, TaskLaunched)
+    event = event_of(context, e.TaskLaunched)
     task = context.model.task
     if task is not None and task.id == event.task_id:
         return context.update(log_message="the agent sent the same task again")
@@ -77,7 +70,7 @@ def refuse_second_task(context: Context) -> Context:
 
 def fail_preparation(context: Context) -> Context:
     """Fail the task, because etcd cannot be started on this agent."""
-    reason = event_of(context, CommandFailed).reason
+    reason = event_of(context, e.CommandFailed).reason
     return _fail_task(context, f"etcd cannot be started here: {reason}")
 
 
@@ -96,7 +89,7 @@ def fail_data_missing(context: Context) -> Context:
     A member never starts empty under its old name.  It would have forgotten its raft votes, and
     could vote twice in one term.
     """
-    reason = event_of(context, DataMissing).reason
+    reason = event_of(context, e.DataMissing).reason
     return _fail_task(context, f"{DATA_GONE_MESSAGE}: {reason}", data_is_gone=True)
 
 
@@ -114,7 +107,7 @@ def mark_draining(context: Context) -> Context:
 
 def stop_for_kill(context: Context) -> Context:
     """Start to stop etcd after a KILL, with the KILL's grace period or else the task's."""
-    event = event_of(context, KillAsked)
+    event = event_of(context, e.KillAsked)
     spec = context.model.spec
     assert spec is not None
     grace = spec.grace_seconds if event.grace_seconds is None else event.grace_seconds
@@ -123,7 +116,7 @@ def stop_for_kill(context: Context) -> Context:
 
 def stop_for_shutdown(context: Context) -> Context:
     """Start to stop etcd before the agent, or the sender of the signal, kills the executor."""
-    sender = event_of(context, ShutdownAsked).by
+    sender = event_of(context, e.ShutdownAsked).by
     return _stop_task(context, f"shut down: {sender}", context.model.settings.max_stop_seconds)
 
 
@@ -138,7 +131,7 @@ def stop_without_agent(context: Context) -> Context:
 
 def shorten_grace_for_kill(context: Context) -> Context:
     """Let a repeated KILL shorten etcd's remaining grace period, but never extend it."""
-    grace = event_of(context, KillAsked).grace_seconds
+    grace = event_of(context, e.KillAsked).grace_seconds
     return context if grace is None else _shorten_grace(context, grace)
 
 
@@ -153,7 +146,7 @@ def shorten_grace_for_shutdown(context: Context) -> Context:
 def ignore_unknown_kill(context: Context) -> Context:
     """Log and ignore a KILL for another task."""
     return context.update(
-        log_message=f"ignored a KILL for another task, {event_of(context, KillAsked).task_id}"
+        log_message=f"ignored a KILL for another task, {event_of(context, e.KillAsked).task_id}"
     )
 
 
@@ -184,7 +177,7 @@ def append_exit_status(context: Context) -> Context:
     """Append etcd's exit status to the message of the task's final status."""
     status = context.model.final_status
     assert status is not None
-    exited = event_of(context, EtcdExited)
+    exited = event_of(context, e.EtcdExited)
     exit_description = describe_exit(exited.wait_status, exited.log_tail)
     return context.update(
         final_status=evolve(status, message=f"{status.message}; etcd {exit_description}")

@@ -26,41 +26,9 @@ from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
+from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
-from etcdmesos.cluster.state.events import (
-    DERIVED,
-    AcknowledgeAsked,
-    ApplyConfigAsked,
-    BackupAsked,
-    CancelRestoreAsked,
-    CloseAsked,
-    CommandDone,
-    ConfigAsked,
-    DeclareDeadAsked,
-    DefragAsked,
-    Event,
-    ForgetAsked,
-    MoveInAsked,
-    MoveLeaderAsked,
-    MoveOutAsked,
-    OperatorAsked,
-    PauseAsked,
-    ReleaseAsked,
-    ReopenAsked,
-    ReplaceAsked,
-    ReseedAsked,
-    ResetConfigAsked,
-    ResizeAsked,
-    RestartAsked,
-    RestoreAsked,
-    RestoreKeysAsked,
-    ResumeAsked,
-    RolloutAsked,
-    SetConfigAsked,
-    UninstallAsked,
-    UnsetConfigAsked,
-)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
@@ -77,7 +45,7 @@ class Operation:
     """An operation that an operator can request."""
 
     name: str
-    event_type: type[OperatorAsked]
+    event_type: type[e.OperatorAsked]
     summary: str
     descriptions: Mapping[str, str] = {}
     """The description of each parameter, by the name of its field in `event_type`."""
@@ -98,17 +66,17 @@ class Operation:
         }
 
 
-def parameter_fields(kind: type[OperatorAsked]) -> dict[str, Attribute[Any]]:
+def parameter_fields(kind: type[e.OperatorAsked]) -> dict[str, Attribute[Any]]:
     """Return the fields that the event class `kind` adds to its base: the request's parameters."""
-    base_fields = fields(OperatorAsked)
+    base_fields = fields(e.OperatorAsked)
     return {
         field.name: field
         for field in fields(resolve_types(kind))
-        if not hasattr(base_fields, field.name) and DERIVED not in field.metadata
+        if not hasattr(base_fields, field.name) and e.DERIVED not in field.metadata
     }
 
 
-def has_new_settings(kind: type[OperatorAsked]) -> TypeGuard[type[ConfigAsked]]:
+def has_new_settings(kind: type[e.OperatorAsked]) -> TypeGuard[type[e.ConfigAsked]]:
     """Return whether a request must be tested with an etcd, so that its dry run needs the token."""
     return hasattr(fields(kind), "settings")
 
@@ -148,7 +116,7 @@ _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
 
 
 def _config_operation(
-    name: str, kind: type[ConfigAsked], summary: str, **descriptions: str
+    name: str, kind: type[e.ConfigAsked], summary: str, **descriptions: str
 ) -> Operation:
     """Return an operation that changes the settings.  Its dry run takes the event's fields."""
     return Operation(
@@ -161,32 +129,32 @@ def _config_operation(
 
 
 OPERATIONS = (
-    Operation(name="backup", event_type=BackupAsked, summary="Take a backup now"),
+    Operation(name="backup", event_type=e.BackupAsked, summary="Take a backup now"),
     Operation(
         name="pause",
-        event_type=PauseAsked,
+        event_type=e.PauseAsked,
         summary="Stop changing the cluster once the operation in progress has finished",
         descriptions={
             "seconds": "the length of the pause, or 0 to pause until resumed",
             "reason": "a note that status shows",
         },
     ),
-    Operation(name="resume", event_type=ResumeAsked, summary="End the pause"),
+    Operation(name="resume", event_type=e.ResumeAsked, summary="End the pause"),
     Operation(
         name="replace",
-        event_type=ReplaceAsked,
+        event_type=e.ReplaceAsked,
         summary="Add a new member, then remove this one",
         descriptions={"member": "the member to replace", "undo": "cancel the replacement"},
     ),
     Operation(
         name="restart",
-        event_type=RestartAsked,
+        event_type=e.RestartAsked,
         summary="Restart a member with its data and the current flags",
         descriptions={"member": "the member to restart"},
     ),
     Operation(
         name="rollout",
-        event_type=RolloutAsked,
+        event_type=e.RolloutAsked,
         summary="Update members that differ from the settings, one by one",
         descriptions={
             "action": "start, pause, resume, stop, or undo",
@@ -196,63 +164,63 @@ OPERATIONS = (
     ),
     Operation(
         name="resize",
-        event_type=ResizeAsked,
+        event_type=e.ResizeAsked,
         summary="Add or remove members, one by one",
         descriptions={"size": "the desired number of members, 1 to 7"},
     ),
     _config_operation(
         "set-config",
-        SetConfigAsked,
+        e.SetConfigAsked,
         "Change some of the cluster's settings, and keep the others",
         settings="the values to change, as for `apply-config`; an `etcd-option` replaces only the "
         "option with its name",
     ),
     _config_operation(
         "unset-config",
-        UnsetConfigAsked,
+        e.UnsetConfigAsked,
         "Return some of the settings to the active scheduler's own values, or else the defaults",
         names="their names, or `etcd-option=NAME` to remove one option",
     ),
     _config_operation(
         "apply-config",
-        ApplyConfigAsked,
+        e.ApplyConfigAsked,
         "Store the cluster's settings, which then outrank the schedulers' own",
         settings="the values by flag name, with times in seconds and sizes in MiB; a dry run takes "
         "them as JSON text",
     ),
     _config_operation(
         "reset-config",
-        ResetConfigAsked,
+        e.ResetConfigAsked,
         "Remove the applied settings, and use the schedulers' own again",
     ),
     Operation(
         name="move-leader",
-        event_type=MoveLeaderAsked,
+        event_type=e.MoveLeaderAsked,
         summary="Make another member the leader of etcd",
         descriptions={"member": "the new leader; by default the member with the newest data"},
     ),
     Operation(
         name="move-in",
-        event_type=MoveInAsked,
+        event_type=e.MoveInAsked,
         summary="Finish an adoption, or cancel a move-out",
     ),
     Operation(
         name="move-out",
-        event_type=MoveOutAsked,
+        event_type=e.MoveOutAsked,
         summary="Move the cluster off Mesos, to external members",
         descriptions={"member": "the next external member that you will start, as NAME=PEER_URL"},
         dry_run=lambda model, now, params: dry_run_of_move_out(model, params["member"], now),
     ),
     Operation(
         name="reseed",
-        event_type=ReseedAsked,
+        event_type=e.ReseedAsked,
         summary="Start a new cluster from a survivor, after a permanent loss of quorum",
         descriptions={"member": "the survivor; by default the one with the newest data"},
         dry_run=lambda model, now, params: reseed_dry_run(model, now, params["member"]),
     ),
     Operation(
         name="restore",
-        event_type=RestoreAsked,
+        event_type=e.RestoreAsked,
         summary="Restore a backup, after all members have died, or over a running cluster",
         descriptions={
             "source": "latest, a backup's name or address, or file:///path on the scheduler's host",
@@ -272,12 +240,12 @@ OPERATIONS = (
     ),
     Operation(
         name="cancel-restore",
-        event_type=CancelRestoreAsked,
+        event_type=e.CancelRestoreAsked,
         summary="Cancel the restore of a lost cluster, so that its members can restart",
     ),
     Operation(
         name="acknowledge",
-        event_type=AcknowledgeAsked,
+        event_type=e.AcknowledgeAsked,
         summary="Accept what a finding reports, and clear it",
         descriptions={
             "finding": "data_loss: a reseed or restore may have lost writes; protection: use this "
@@ -286,7 +254,7 @@ OPERATIONS = (
     ),
     Operation(
         name="restore-keys",
-        event_type=RestoreKeysAsked,
+        event_type=e.RestoreKeysAsked,
         summary="Take a backup for restore -prefix, and add it to the history; changes no keys",
         descriptions={
             "prefix": "the prefix of the keys",
@@ -300,46 +268,46 @@ OPERATIONS = (
     ),
     Operation(
         name="close",
-        event_type=CloseAsked,
+        event_type=e.CloseAsked,
         summary="Stop all writes, store the rest of the change log, and mark it as closed",
         dry_run=lambda model, now, _params: dry_run_of_close(model, now),
     ),
     Operation(
         name="reopen",
-        event_type=ReopenAsked,
+        event_type=e.ReopenAsked,
         summary="Remove the closed mark, and allow writes again",
         descriptions={"force": "allow writes even if the mark cannot be removed"},
         dry_run=lambda model, _now, params: dry_run_of_reopen(model, force=params["force"]),
     ),
     Operation(
         name="uninstall",
-        event_type=UninstallAsked,
+        event_type=e.UninstallAsked,
         summary="Stop all members and remove the framework",
         descriptions={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="forget",
-        event_type=ForgetAsked,
+        event_type=e.ForgetAsked,
         summary="Archive the record of a cluster whose framework Mesos has removed",
         descriptions={"cluster": "its name, as a safeguard"},
     ),
     Operation(
         name="declare-dead",
-        event_type=DeclareDeadAsked,
+        event_type=e.DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
         descriptions={"members": "their names"},
         dry_run=lambda model, now, params: dry_run_of_declare_dead(model, now, params["members"]),
     ),
     Operation(
         name="release",
-        event_type=ReleaseAsked,
+        event_type=e.ReleaseAsked,
         summary="Delete the retained data of former members",
         descriptions={"members": "their names"},
         dry_run=lambda model, now, params: dry_run_of_release(model, now, params["members"]),
     ),
     Operation(
         name="defrag",
-        event_type=DefragAsked,
+        event_type=e.DefragAsked,
         summary="Free space in etcd: compact all history, then defragment the members one by one",
         dry_run=lambda model, now, _params: defrag_dry_run(model, now),
     ),
@@ -364,11 +332,11 @@ class CheckedSettings:
     """What the response adds to the controller's answer, such as warnings."""
 
 
-CheckSettings = Callable[[type[ConfigAsked], Mapping[str, Any]], CheckedSettings]
+CheckSettings = Callable[[type[e.ConfigAsked], Mapping[str, Any]], CheckedSettings]
 """Takes a request's event class and parameters.  It may be slow, and raises BadUsage."""
 
 
-def _reject_settings(_kind: type[ConfigAsked], _params: Mapping[str, Any]) -> CheckedSettings:
+def _reject_settings(_kind: type[e.ConfigAsked], _params: Mapping[str, Any]) -> CheckedSettings:
     raise BadUsage("this scheduler cannot check settings")
 
 
@@ -377,7 +345,9 @@ class Operator:
 
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
-    def __init__(self, post: Post[Event], check_settings: CheckSettings = _reject_settings) -> None:
+    def __init__(
+        self, post: Post[e.Event], check_settings: CheckSettings = _reject_settings
+    ) -> None:
         """Prepare to send operators' requests to the controller, as events through `post`.
 
         Each request is numbered to match its answer.
@@ -391,7 +361,7 @@ class Operator:
         self._closed = False
 
     def ask(
-        self, kind: type[OperatorAsked], params: Mapping[str, Any], by: str = ""
+        self, kind: type[e.OperatorAsked], params: Mapping[str, Any], by: str = ""
     ) -> AnswerOperator:
         """Send an operator's request to the controller, and wait for the answer.
 
@@ -411,7 +381,7 @@ class Operator:
             answer = self._send(kind(number=number, by=by, **checked.fields))
         return evolve(answer, details={**answer.details, **checked.report})
 
-    def _send(self, event: OperatorAsked) -> AnswerOperator:
+    def _send(self, event: e.OperatorAsked) -> AnswerOperator:
         """Post `event`, and wait for its answer.  Raises TimeoutError."""
         number = event.number
         answer: Future[AnswerOperator] = Future()
@@ -434,7 +404,7 @@ class Operator:
             waiting = self._waiting.pop(command.number, None)
         if waiting is not None:
             waiting.set_result(command)
-        self._post(CommandDone(command=command))
+        self._post(e.CommandDone(command=command))
 
     def close(self) -> None:
         """Reject all future requests, and end the waiting ones, without blocking."""
@@ -446,7 +416,7 @@ class Operator:
             answer.set_exception(TimeoutError("this scheduler shut down before it could answer"))
 
 
-def _parse_fields(kind: type[OperatorAsked], params: Mapping[str, Any]) -> dict[str, Any]:
+def _parse_fields(kind: type[e.OperatorAsked], params: Mapping[str, Any]) -> dict[str, Any]:
     """Validate a request's JSON parameters, and return its event's fields.  Raises BadUsage."""
     event_fields = parameter_fields(kind)
     if unknown := params.keys() - event_fields.keys():

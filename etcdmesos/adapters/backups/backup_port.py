@@ -17,17 +17,7 @@ from etcdmesos.backups.manifest import (
     MANIFEST_SUFFIX,
     SNAPSHOT_SUFFIX,
 )
-from etcdmesos.cluster.state.commands import (
-    AbandonBackup,
-    DeleteBackup,
-    MarkSuspectLog,
-    MarkUninstalled,
-    PrepareUpload,
-    ReadCatalogue,
-    SaveDrill,
-    SaveHash,
-    VerifyBackup,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import BackupVerified, CatalogueRead, UploadPrepared
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
@@ -38,17 +28,17 @@ class BackupPort(Port):
     """A CommandPort for the commands that read or change the backup target."""
 
     carries_out = (
-        ReadCatalogue,
-        PrepareUpload,
-        VerifyBackup,
-        AbandonBackup,
-        DeleteBackup,
-        SaveDrill,
-        SaveHash,
-        MarkSuspectLog,
-        MarkUninstalled,
+        c.ReadCatalogue,
+        c.PrepareUpload,
+        c.VerifyBackup,
+        c.AbandonBackup,
+        c.DeleteBackup,
+        c.SaveDrill,
+        c.SaveHash,
+        c.MarkSuspectLog,
+        c.MarkUninstalled,
     )
-    harmless = (ReadCatalogue,)
+    harmless = (c.ReadCatalogue,)
     expected = (TargetFailed,)
     knows_secrets = True
 
@@ -61,7 +51,9 @@ class BackupPort(Port):
         cache: CatalogueCache | None = None,
     ) -> None:
         """`post` delivers the results.  `opener` opens the backup folder of `cluster`."""
-        super().__init__(post, OrderedWorker("backups"), {DeleteBackup: OrderedWorker("retention")})
+        super().__init__(
+            post, OrderedWorker("backups"), {c.DeleteBackup: OrderedWorker("retention")}
+        )
         self._opener = opener
         self._cluster = cluster
         self._wall_clock = wall_clock
@@ -92,38 +84,38 @@ class BackupPort(Port):
 def carry_out(command: Command, target: Target, repository: BackupRepository) -> Event:
     """Execute `command` at the target, and return the resulting event.  Raises TargetFailed."""
     match command:
-        case ReadCatalogue():
+        case c.ReadCatalogue():
             return CatalogueRead(catalogue=repository.catalogue())
-        case PrepareUpload():
+        case c.PrepareUpload():
             name = repository.new_name(command.origin, command.generation, command.epoch)
             upload_target = target.prepare_upload(
                 name + SNAPSHOT_SUFFIX, size=command.size, seconds=command.seconds
             )
             return UploadPrepared(name=name, taken_at=taken_at(name), way=upload_target)
-        case VerifyBackup(manifest=manifest, way=upload_target, tags=part_etags):
+        case c.VerifyBackup(manifest=manifest, way=upload_target, tags=part_etags):
             target.finish(manifest.name + SNAPSHOT_SUFFIX, upload_target, part_etags)
             repository.verify_and_commit(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
-        case SaveDrill(drill=drill):
+        case c.SaveDrill(drill=drill):
             repository.save_drill(drill)
             return CommandDone(command=command)
-        case MarkUninstalled(origin=origin):
+        case c.MarkUninstalled(origin=origin):
             repository.mark_uninstalled(origin)
             return CommandDone(command=command)
-        case SaveHash(agreed=majority_hash):
+        case c.SaveHash(agreed=majority_hash):
             repository.log.write_hash(command.backup, majority_hash)
             return CommandDone(command=command)
-        case MarkSuspectLog():
+        case c.MarkSuspectLog():
             for backup in repository.log.with_later_folders(command.backups):
                 repository.log.mark_suspect(backup, command.suspect)
             return CommandDone(command=command)
-        case AbandonBackup(name=name, way=upload_target):
+        case c.AbandonBackup(name=name, way=upload_target):
             # The verification may have succeeded after the scheduler stopped waiting for it.  A
             # backup with a manifest is complete, so keep it.
             if name + MANIFEST_SUFFIX not in target.files():
                 target.abandon(name + SNAPSHOT_SUFFIX, upload_target)
             return CommandDone(command=command)
         case _:
-            assert isinstance(command, DeleteBackup)
+            assert isinstance(command, c.DeleteBackup)
             repository.delete(command.name)
             return CommandDone(command=command)

@@ -36,31 +36,9 @@ from etcdmesos.adapters.etcd.without_login import (
     parse_open_files,
     read_followers,
 )
-from etcdmesos.cluster.state.commands import (
-    AddLearner,
-    AllowWrites,
-    Defragment,
-    DisarmAlarm,
-    FindOutsiders,
-    HashMembers,
-    ListMembers,
-    MoveLeader,
-    ProbeMember,
-    ProbeProgress,
-    PromoteLearner,
-    RemoveMember,
-    StopWrites,
-    ToMember,
-)
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.defrag import Defragmented
-from etcdmesos.cluster.state.events import (
-    MemberDefragmented,
-    MemberProbed,
-    MembersListed,
-    OutsidersFound,
-    ProgressMade,
-    WritesStopped,
-)
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
@@ -91,17 +69,17 @@ class _MemberPort(Port):
         self._tls_identity = tls_identity
         self._external_tls_identity = external_tls_identity or tls_identity
 
-    def _tls_identity_for(self, command: ToMember) -> IdentityProvider | None:
+    def _tls_identity_for(self, command: c.ToMember) -> IdentityProvider | None:
         """Return the TLS identity for the command's member, which may run `outside` Mesos."""
         return self._external_tls_identity if command.outside else self._tls_identity
 
-    def _grpc_gateway(self, command: ToMember, timeout: float) -> Gateway:
+    def _grpc_gateway(self, command: c.ToMember, timeout: float) -> Gateway:
         """Return a client that calls the command's member through python-etcd3, as our user."""
         from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway  # see `_import_grpc`
 
         return GrpcGateway(command.client_url, timeout, self._user, self._tls_identity_for(command))
 
-    def _gateway(self, command: ToMember, timeout: float) -> Gateway:
+    def _gateway(self, command: c.ToMember, timeout: float) -> Gateway:
         """Return a client for frequent reads, which uses JSON unless the member is external."""
         if command.outside:
             return self._grpc_gateway(command, timeout)
@@ -117,16 +95,16 @@ class EtcdAdapter(_MemberPort):
     """
 
     carries_out = (
-        ProbeMember,
-        ProbeProgress,
-        ListMembers,
-        AddLearner,
-        PromoteLearner,
-        RemoveMember,
-        MoveLeader,
-        FindOutsiders,
+        c.ProbeMember,
+        c.ProbeProgress,
+        c.ListMembers,
+        c.AddLearner,
+        c.PromoteLearner,
+        c.RemoveMember,
+        c.MoveLeader,
+        c.FindOutsiders,
     )
-    harmless = (ProbeMember, ProbeProgress, ListMembers, FindOutsiders)
+    harmless = (c.ProbeMember, c.ProbeProgress, c.ListMembers, c.FindOutsiders)
 
     def __init__(
         self,
@@ -174,11 +152,11 @@ class EtcdAdapter(_MemberPort):
         for spare in list(self._spares.values()):
             spare.close()
 
-    def _routed_gateway(self, command: ToMember, timeout: float) -> Gateway:
+    def _routed_gateway(self, command: c.ToMember, timeout: float) -> Gateway:
         """Return a client that reaches the command's member even if it is out of connections."""
         return self._spare(command).route(self._gateway(command, timeout))
 
-    def _spare(self, command: ToMember) -> SpareConnection:
+    def _spare(self, command: c.ToMember) -> SpareConnection:
         return self._spares.get(command.client_url) or SpareConnection()
 
     def _keep_spare(self, client_url: str, spare: SpareConnection) -> None:
@@ -211,9 +189,9 @@ class EtcdAdapter(_MemberPort):
     def _queue_timeout(self, command: Command, /) -> float:
         """Return the seconds for which `command` may wait for a free thread."""
         match command:
-            case ProbeMember():
+            case c.ProbeMember():
                 return self._probe_timeout
-            case ProbeProgress():
+            case c.ProbeProgress():
                 return self._progress_timeout
             case _:
                 return self._change_timeout
@@ -221,21 +199,21 @@ class EtcdAdapter(_MemberPort):
     def _carry_out(self, command: Command, /) -> Event:
         """Execute `command` against etcd, and return the event that reports its result."""
         match command:
-            case ProbeMember():
+            case c.ProbeMember():
                 with reporting_starvation(self._probe_timeout):
                     return self._probe(command)
-            case ProbeProgress(member=member):
+            case c.ProbeProgress(member=member):
                 with reporting_starvation(self._progress_timeout):
                     self._check_progress(command)
                 token = self._user.token if self._user else ""
-                return ProgressMade(member=member, user_token=token)
-            case ListMembers():
+                return e.ProgressMade(member=member, user_token=token)
+            case c.ListMembers():
                 gateway = self._routed_gateway(command, self._change_timeout)
                 members = gateway.list_members()
-                return MembersListed(
+                return e.MembersListed(
                     members=evolve(members, cluster_version=gateway.cluster_version_or_empty())
                 )
-            case FindOutsiders(client_urls=urls):
+            case c.FindOutsiders(client_urls=urls):
                 from etcdmesos.adapters.etcd.finder import Finder  # see `_import_grpc`
 
                 # Inspect a cluster that runs outside Mesos, before it is adopted.
@@ -245,12 +223,12 @@ class EtcdAdapter(_MemberPort):
                     self._external_tls_identity,
                     self._issue_trial_identity,
                 )
-                return OutsidersFound(cluster=finder.find(urls))
+                return e.OutsidersFound(cluster=finder.find(urls))
             case _:
                 self._change_membership(command)
                 return CommandDone(command=command)
 
-    def _probe(self, command: ProbeMember) -> MemberProbed:
+    def _probe(self, command: c.ProbeMember) -> e.MemberProbed:
         """Read the member's status and the requested measurements.  Raises GatewayError."""
         timeout = self._probe_timeout * (2 if command.patient else 1)
         gateway = self._gateway(command, timeout)
@@ -277,7 +255,7 @@ class EtcdAdapter(_MemberPort):
             followers = read_followers(
                 command.client_url, deadline, gateway.tls_identity, gateway.send
             )
-        return MemberProbed(
+        return e.MemberProbed(
             member=command.member,
             health=health,
             followers=followers,
@@ -286,7 +264,7 @@ class EtcdAdapter(_MemberPort):
             delay=delay,
         )
 
-    def _check_progress(self, command: ProbeProgress) -> None:
+    def _check_progress(self, command: c.ProbeProgress) -> None:
         """Check that a quorum commits a harmless proposal.  Raises GatewayError and BadUsage.
 
         If etcd denies the proposal, settle for a read, which proves a quorum even without a user.
@@ -323,16 +301,16 @@ class EtcdAdapter(_MemberPort):
 
     def _change_membership(self, command: Command) -> None:
         """Add, promote or remove a member, or transfer the leadership.  Raises GatewayError."""
-        assert isinstance(command, AddLearner | PromoteLearner | RemoveMember | MoveLeader)
+        assert isinstance(command, c.AddLearner | c.PromoteLearner | c.RemoveMember | c.MoveLeader)
         if self._spare(command).exhausted_files:
             gateway = self._routed_gateway(command, self._change_timeout)
         else:
             gateway = self._grpc_gateway(command, self._change_timeout)
-        if isinstance(command, AddLearner):
+        if isinstance(command, c.AddLearner):
             gateway.add_learner([command.peer_url])
-        elif isinstance(command, PromoteLearner):
+        elif isinstance(command, c.PromoteLearner):
             gateway.promote(command.id)
-        elif isinstance(command, RemoveMember):
+        elif isinstance(command, c.RemoveMember):
             gateway.remove_member(command.id)
         else:
             gateway.move_leader(command.id)
@@ -368,7 +346,7 @@ class EtcdMaintenance(_MemberPort):
     Both are in seconds.
     """
 
-    carries_out = (Defragment, DisarmAlarm, StopWrites, AllowWrites)
+    carries_out = (c.Defragment, c.DisarmAlarm, c.StopWrites, c.AllowWrites)
     close_seconds = 0.0
 
     def __init__(
@@ -390,20 +368,20 @@ class EtcdMaintenance(_MemberPort):
 
     def _carry_out(self, command: Command) -> Event:
         """Defragment a member, disarm an alarm, or use an alarm to stop or allow writes."""
-        if isinstance(command, Defragment):
-            return MemberDefragmented(sizes=self._defragment(command))
-        assert isinstance(command, DisarmAlarm | StopWrites | AllowWrites)
+        if isinstance(command, c.Defragment):
+            return e.MemberDefragmented(sizes=self._defragment(command))
+        assert isinstance(command, c.DisarmAlarm | c.StopWrites | c.AllowWrites)
         gateway = self._grpc_gateway(command, self._timeout)
-        if isinstance(command, StopWrites):
+        if isinstance(command, c.StopWrites):
             health = stop_writes(gateway, command.alarm)
-            return WritesStopped(cluster_id=health.cluster_id, revision=health.revision)
-        if isinstance(command, AllowWrites):
+            return e.WritesStopped(cluster_id=health.cluster_id, revision=health.revision)
+        if isinstance(command, c.AllowWrites):
             allow_writes(gateway, command.alarm)
         else:
             gateway.disarm(command.alarm)
         return CommandDone(command=command)
 
-    def _defragment(self, command: Defragment) -> Defragmented:
+    def _defragment(self, command: c.Defragment) -> Defragmented:
         """Compact if requested, defragment, and return the sizes.
 
         Raises GatewayError and BadUsage.
@@ -426,7 +404,7 @@ class EtcdMaintenance(_MemberPort):
 class EtcdHashing(_MemberPort):
     """A CommandPort for HashMembers, on a thread of its own."""
 
-    carries_out = (HashMembers,)
+    carries_out = (c.HashMembers,)
     harmless = carries_out
     close_seconds = 0.0
 
@@ -445,16 +423,16 @@ class EtcdHashing(_MemberPort):
 
     def _carry_out(self, command: Command) -> Event:
         """Hash each member's data at one revision, so that the controller can compare them."""
-        assert isinstance(command, HashMembers)
+        assert isinstance(command, c.HashMembers)
         hashers = {target.member: self._hasher(target, command) for target in command.members}
         return hash_members(hashers, command)
 
-    def _hasher(self, member: ToMember, command: HashMembers) -> Hasher:
+    def _hasher(self, member: c.ToMember, command: c.HashMembers) -> Hasher:
         login = partial(self._with_token, member, command.seconds)
         tls_identity = self._tls_identity_for(member)
         return Hasher(member.client_url, command.seconds, login, command.cluster_id, tls_identity)
 
-    def _with_token(self, member: ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
+    def _with_token(self, member: c.ToMember, seconds: float, call: Callable[[str], Any]) -> Any:
         """Return `call(token)` with the etcd user's token, or with "" if there is no user."""
         if self._user is None:
             return call("")

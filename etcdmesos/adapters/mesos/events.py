@@ -13,20 +13,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.events import (
-    AgentLost,
-    Disconnected,
-    Event,
-    ExecutorLost,
-    ExecutorSaid,
-    FrameworkRefused,
-    InverseOfferRescinded,
-    InverseOffersReceived,
-    OfferRescinded,
-    OffersReceived,
-    Subscribed,
-    TaskUpdated,
-)
+from etcdmesos.cluster.state import events as e
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.offers import InverseOffer, Offer
 from etcdmesos.mesos.tasks import TaskStatus
@@ -52,7 +39,7 @@ class SubscriptionEvents:
 
     def __init__(
         self,
-        post: Post[Event],
+        post: Post[e.Event],
         decline_inverse: Callable[[Sequence[Json]], None],
         acknowledge_operation: Callable[[Json], None] | None = None,
     ) -> None:
@@ -79,9 +66,9 @@ class SubscriptionEvents:
             self._ended = True
             # If the master refused the SUBSCRIBE, FrameworkRefused was posted instead.
             if self.established or not self._refused:
-                self._post(Disconnected(reason=reason, not_ready=not_ready))
+                self._post(e.Disconnected(reason=reason, not_ready=not_ready))
 
-    def _post_unless_ended(self, event: Event) -> None:
+    def _post_unless_ended(self, event: e.Event) -> None:
         """Send `event` to the controller, unless the subscription has ended."""
         with self._lock:
             if not self._ended:
@@ -95,7 +82,7 @@ class SubscriptionEvents:
 
     def reregistered(self, driver: Any, _master_info: Json) -> None:
         """Tell the controller that the master has accepted the subscription."""
-        event = Subscribed(
+        event = e.Subscribed(
             framework_id=driver.framework_id,
             master=driver.master,
             secure=driver.secure,
@@ -111,7 +98,7 @@ class SubscriptionEvents:
         """Tell the controller that the master has sent an ERROR event for the framework."""
         with self._lock:
             self._refused = True
-        self._post_unless_ended(FrameworkRefused(message=truncate_text(message)))
+        self._post_unless_ended(e.FrameworkRefused(message=truncate_text(message)))
 
     def resourceOffers(self, _driver: Any, offers: Sequence[Json]) -> None:  # noqa: N802
         readable: list[Offer] = []
@@ -129,10 +116,10 @@ class SubscriptionEvents:
                     "skipped an offer that could not be read", extra={"reason": repr(error)}
                 )
         if readable:
-            self._post_unless_ended(OffersReceived(offers=tuple(readable)))
+            self._post_unless_ended(e.OffersReceived(offers=tuple(readable)))
 
     def offerRescinded(self, _driver: Any, offer_id: Json) -> None:  # noqa: N802
-        self._post_unless_ended(OfferRescinded(offer_id=offer_id["value"]))
+        self._post_unless_ended(e.OfferRescinded(offer_id=offer_id["value"]))
 
     def inverseOffers(self, _driver: Any, offers: Sequence[Json]) -> None:  # noqa: N802
         readable, unreadable = [], []
@@ -146,19 +133,19 @@ class SubscriptionEvents:
                     extra={"reason": repr(error)},
                 )
         if readable:
-            self._post_unless_ended(InverseOffersReceived(offers=tuple(readable)))
+            self._post_unless_ended(e.InverseOffersReceived(offers=tuple(readable)))
         if unreadable:
             self._decline_inverse(unreadable)
 
     def inverseOfferRescinded(self, _driver: Any, offer_id: Json) -> None:  # noqa: N802
-        self._post_unless_ended(InverseOfferRescinded(offer_id=str(offer_id["value"])))
+        self._post_unless_ended(e.InverseOfferRescinded(offer_id=str(offer_id["value"])))
 
     def statusUpdate(self, _driver: Any, status: Json) -> None:  # noqa: N802
         task_status = TaskStatus.from_json(status)
         if operation_error := self._operation_error_by_task.pop(task_status.task_id, ""):
             # After a failed reservation, Mesos only reports that the task lacks resources.
             task_status = evolve(task_status, message=operation_error)
-        self._post_unless_ended(TaskUpdated(status=task_status))
+        self._post_unless_ended(e.TaskUpdated(status=task_status))
 
     def operationStatusUpdate(self, _driver: Any, _status: Json) -> None:  # noqa: N802
         """Acknowledge a RESERVE or CREATE status, and save any error for the task's update."""
@@ -183,7 +170,7 @@ class SubscriptionEvents:
                 extra={"executor": executor_id["value"], "characters": len(data)},
             )
             return
-        event = ExecutorSaid(
+        event = e.ExecutorSaid(
             agent_id=agent_id["value"],
             executor_id=executor_id["value"],
             data=base64.b64decode(data, validate=True),
@@ -191,12 +178,12 @@ class SubscriptionEvents:
         self._post_unless_ended(event)
 
     def slaveLost(self, _driver: Any, agent_id: Json) -> None:  # noqa: N802
-        self._post_unless_ended(AgentLost(agent_id=agent_id["value"]))
+        self._post_unless_ended(e.AgentLost(agent_id=agent_id["value"]))
 
     def executorLost(  # noqa: N802
         self, _driver: Any, executor_id: Json, agent_id: Json, status: int
     ) -> None:
-        event = ExecutorLost(
+        event = e.ExecutorLost(
             agent_id=agent_id["value"], executor_id=executor_id["value"], wait_status=int(status)
         )
         self._post_unless_ended(event)

@@ -42,17 +42,8 @@ from etcdmesos.adapters.mesos.stream import (
 )
 from etcdmesos.adapters.processes.child_process import TOKEN_VARIABLE
 from etcdmesos.errors import BadUsage
+from etcdmesos.executor import events as e
 from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
-from etcdmesos.executor.events import (
-    Disconnected,
-    KillAsked,
-    MessageReceived,
-    ShutdownAsked,
-    Subscribed,
-    TaskLaunched,
-    UpdateAcknowledged,
-    UpdateRefused,
-)
 from etcdmesos.executor.model import Update
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
@@ -191,7 +182,7 @@ class MesosExecutor(Port):
             self._subscription = AgentSubscription(command, self._post, self._timestamps)
             self._subscription.start()
         except (OSError, RuntimeError, BadUsage) as error:
-            self._post(Disconnected(reason=f"could not start the subscription: {error}"))
+            self._post(e.Disconnected(reason=f"could not start the subscription: {error}"))
 
     def _send(self, command: Command, subscription: AgentSubscription | None) -> Event:
         """Send a message or status update to the agent, and return the resulting event."""
@@ -205,7 +196,7 @@ class MesosExecutor(Port):
             subscription.sendStatusUpdate(status_json(command.update, self._timestamps))
         except Refused as error:
             self._timestamps.forget(command.update.uuid)
-            return UpdateRefused(uuid=command.update.uuid, reason=str(error))
+            return e.UpdateRefused(uuid=command.update.uuid, reason=str(error))
         return CommandDone(command=command)
 
 
@@ -279,7 +270,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
                 self._wakeup_fds = None
             for descriptor in descriptors:
                 os.close(descriptor)
-            self._post(Disconnected(reason=reason, rejected=rejected))
+            self._post(e.Disconnected(reason=reason, rejected=rejected))
 
     def _read_events(self) -> None:
         """Send SUBSCRIBE and process events, until StreamEnded or Redirected is raised."""
@@ -332,7 +323,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         del info
         with self._lock:
             self._subscribed = not self._stopped
-        self._post(Subscribed())
+        self._post(e.Subscribed())
 
     def on_launch(self, event: Mapping[str, Any]) -> None:
         self._post_task_launched(event["task"])
@@ -348,28 +339,30 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
         except binascii.Error:
             decoded = data.encode()  # the controller reports the invalid data
         self._post(
-            TaskLaunched(task_id=task["task_id"]["value"], data=decoded, task_info=json.dumps(task))
+            e.TaskLaunched(
+                task_id=task["task_id"]["value"], data=decoded, task_info=json.dumps(task)
+            )
         )
 
     def on_kill(self, event: Mapping[str, Any]) -> None:
         period = event.get("kill_policy", {}).get("grace_period")
         grace = None if period is None else float(period["nanoseconds"]) / 1e9
-        self._post(KillAsked(task_id=event["task_id"]["value"], grace_seconds=grace))
+        self._post(e.KillAsked(task_id=event["task_id"]["value"], grace_seconds=grace))
 
     def on_acknowledged(self, event: Mapping[str, Any]) -> None:
         """Report that the agent has acknowledged a status update, which needs no more retries."""
         uuid = base64.b64decode(event["uuid"]).hex()
         self._timestamps.forget(uuid)
-        self._post(UpdateAcknowledged(task_id=event["task_id"]["value"], uuid=uuid))
+        self._post(e.UpdateAcknowledged(task_id=event["task_id"]["value"], uuid=uuid))
 
     def on_message(self, event: Mapping[str, Any]) -> None:
-        self._post(MessageReceived(data=base64.b64decode(event["data"])))
+        self._post(e.MessageReceived(data=base64.b64decode(event["data"])))
 
     def on_error(self, event: Mapping[str, Any]) -> None:
         raise StreamEnded(f"the agent sent ERROR: {event.get('message', '')}")
 
     def on_shutdown(self) -> None:
-        self._post(ShutdownAsked(by="requested by the agent"))
+        self._post(e.ShutdownAsked(by="requested by the agent"))
 
     # Calls
 

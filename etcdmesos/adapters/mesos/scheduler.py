@@ -27,23 +27,7 @@ from etcdmesos.adapters.mesos.master_reading import (
     Unreadable,
     master_paths,
 )
-from etcdmesos.cluster.state.commands import (
-    MESOS_CALLS,
-    AcceptInverseOffers,
-    Acknowledge,
-    Command,
-    Decline,
-    DestroyVolumes,
-    Kill,
-    Launch,
-    Reconcile,
-    Revive,
-    SendMessage,
-    Shutdown,
-    Subscribe,
-    Suppress,
-    Teardown,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import (
     CommandDone,
     Disconnected,
@@ -75,7 +59,7 @@ class MesosScheduler(Port):
     `limits.call_seconds` per agent, to read its capabilities.
     """
 
-    carries_out = MESOS_CALLS
+    carries_out = c.MESOS_CALLS
     close_seconds = _CLOSE_SECONDS
 
     def __init__(
@@ -103,9 +87,9 @@ class MesosScheduler(Port):
         self._subscription: Subscription | None = None
         self._subscription_events: SubscriptionEvents | None = None
 
-    def submit(self, command: Command, /) -> None:
+    def submit(self, command: c.Command, /) -> None:
         """Start `command` without blocking or raising."""
-        if isinstance(command, Subscribe):
+        if isinstance(command, c.Subscribe):
             try:
                 self._subscribe(command)
             except WorkerClosed:
@@ -147,7 +131,7 @@ class MesosScheduler(Port):
 
     # Subscribing
 
-    def _subscribe(self, command: Subscribe) -> None:
+    def _subscribe(self, command: c.Subscribe) -> None:
         """Replace the current subscription, and queue the start of the new one."""
         self._end_subscription("closed in favour of a new subscription")
         events = SubscriptionEvents(
@@ -194,7 +178,7 @@ class MesosScheduler(Port):
 
     # Calls
 
-    def _queue_timeout(self, _command: Command, /) -> float:
+    def _queue_timeout(self, _command: c.Command, /) -> float:
         """Return the seconds for which a command may wait in the queue before it fails."""
         return self._limits.call_seconds
 
@@ -237,56 +221,56 @@ class MesosScheduler(Port):
 
 
 def _send_command(
-    subscription: Subscription | None, command: Command, reader: MasterReader
+    subscription: Subscription | None, command: c.Command, reader: MasterReader
 ) -> Event:
     """Send the Mesos call for `command`.  Raises NotSent or AnswerLost."""
     if subscription is None:
         raise NotSent("not subscribed")
     call = subscription.call
     match command:
-        case Launch(tasks=()):
+        case c.Launch(tasks=()):
             # pymesos would decline the offers instead.
             raise NotSent("there is no task to launch")
-        case Launch(offer_ids=offer_ids, tasks=tasks):
+        case c.Launch(offer_ids=offer_ids, tasks=tasks):
             _launch_tasks(subscription, offer_ids, tasks, reader)
-        case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
+        case c.DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
             operations = [
                 *offer_operations("DESTROY", "volumes", volumes),
                 *offer_operations("UNRESERVE", "resources", reserved),
             ]
             _accept_offers(subscription, offer_ids, operations)
-        case Decline(offer_ids=offer_ids, refuse_seconds=seconds):
+        case c.Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             call(subscription.declineOffer, _ids_json(offer_ids), {"refuse_seconds": seconds})
-        case AcceptInverseOffers(offer_ids=offer_ids):
+        case c.AcceptInverseOffers(offer_ids=offer_ids):
             call(subscription.acceptInverseOffers, _ids_json(offer_ids))
-        case Suppress():
+        case c.Suppress():
             call(subscription.suppressOffers)
-        case Revive():
+        case c.Revive():
             call(subscription.reviveOffers)
-        case Acknowledge(status=status):
+        case c.Acknowledge(status=status):
             # Updates that the master generates have no uuid, and need no acknowledgement.
             if status.uuid:
                 call(subscription.acknowledgeStatusUpdate, _acknowledgement(status))
-        case Reconcile(tasks=tasks):
+        case c.Reconcile(tasks=tasks):
             # pymesos drops the agent ids, and the master then says UNKNOWN for UNREACHABLE.
             references = [_task_reference(task_id, agent_id) for task_id, agent_id in tasks]
             call(subscription.send_call, "RECONCILE", {"tasks": references})
-        case Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
+        case c.Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
             # pymesos sends no agent id, and a master that has failed over then cannot pass it on.
             policy = {"grace_period": {"nanoseconds": int(seconds * 1e9)}}
             body = {**_task_reference(task_id, agent_id), "kill_policy": policy}
             call(subscription.send_call, "KILL", body)
-        case Shutdown(executor_id=executor_id, agent_id=agent_id):
+        case c.Shutdown(executor_id=executor_id, agent_id=agent_id):
             body = {"executor_id": {"value": executor_id}, "agent_id": {"value": agent_id}}
             call(subscription.send_call, "SHUTDOWN", body)
-        case SendMessage(executor_id=executor_id, agent_id=agent_id, data=data):
+        case c.SendMessage(executor_id=executor_id, agent_id=agent_id, data=data):
             call(
                 subscription.sendFrameworkMessage,
                 {"value": executor_id},
                 {"value": agent_id},
                 base64.b64encode(data).decode("ascii"),
             )
-        case Teardown():
+        case c.Teardown():
             call(subscription.send_call, "TEARDOWN")
         case _:
             raise NotSent(f"the Mesos adapter does not support {type(command).__name__}")

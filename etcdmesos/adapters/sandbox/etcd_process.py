@@ -39,14 +39,7 @@ from etcdmesos.adapters.sandbox.own_data import (
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import DAMAGED_LOG_MESSAGE
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED, format_version
-from etcdmesos.executor.commands import (
-    AwaitedPeer,
-    OwnData,
-    Prepare,
-    ProbeMember,
-    SignalEtcd,
-    StartEtcd,
-)
+from etcdmesos.executor import commands as c
 from etcdmesos.executor.events import (
     DataMissing,
     EtcdExited,
@@ -81,7 +74,7 @@ class EtcdProcess(Port):
     starts.
     """
 
-    carries_out = (Prepare, StartEtcd, SignalEtcd)
+    carries_out = (c.Prepare, c.StartEtcd, c.SignalEtcd)
     harmless = carries_out
     expected = (CannotStart,)
     process = "executor"
@@ -115,7 +108,7 @@ class EtcdProcess(Port):
 
     def submit(self, command: Command, /) -> None:
         """Queue `command`, but send a signal at once: the queue is blocked while etcd runs."""
-        if not isinstance(command, SignalEtcd):
+        if not isinstance(command, c.SignalEtcd):
             super().submit(command)
         elif self._child.signal(command.run, command.signal):
             self._post(CommandDone(command=command))
@@ -130,12 +123,12 @@ class EtcdProcess(Port):
             self._version = error
 
     def _carry_out(self, command: Command, /) -> Event:
-        if isinstance(command, Prepare):
+        if isinstance(command, c.Prepare):
             return self._prepare(command)
-        assert isinstance(command, StartEtcd)
+        assert isinstance(command, c.StartEtcd)
         return self._run(command)
 
-    def _prepare(self, command: Prepare) -> Event:
+    def _prepare(self, command: c.Prepare) -> Event:
         """Prepare etcd's ports and data directory, and report its version and memory limit."""
         if isinstance(self._version, CannotStart):
             raise self._version  # It holds the error if the version could not be read.
@@ -150,7 +143,7 @@ class EtcdProcess(Port):
             kept=_reseed_leftovers(self._sandbox),
         )
 
-    def _run(self, command: StartEtcd) -> Event:
+    def _run(self, command: c.StartEtcd) -> Event:
         """Run etcd until it exits.  Post EtcdStarted, and return EtcdExited."""
 
         def started(pid: int) -> None:
@@ -178,7 +171,7 @@ class EtcdProcess(Port):
         )
 
 
-def _wait_for_peer(peer: AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
+def _wait_for_peer(peer: c.AwaitedPeer, tls_identity: IdentityProvider | None) -> None:
     """Delay etcd's start until `peer` responds, but for at most `peer.seconds`."""
     deadline = Deadline.from_now(peer.seconds)
     while time.monotonic() < deadline.until:
@@ -196,7 +189,7 @@ def _reseed_leftovers(sandbox: Path) -> tuple[str, ...]:
     return tuple(sorted(filter(generation_of, paths), key=generation_of))
 
 
-def _data_directory(sandbox: Path, command: StartEtcd) -> Path:
+def _data_directory(sandbox: Path, command: c.StartEtcd) -> Path:
     prefix = "--data-dir="
     argument = next((a for a in command.arguments if a.startswith(prefix)), prefix)
     return sandbox / argument.removeprefix(prefix)
@@ -210,7 +203,7 @@ def _may_have_log(data_directory: Path) -> bool:
         return not isinstance(error, FileNotFoundError | NotADirectoryError)
 
 
-def prepare(command: Prepare, sandbox: Path) -> str:
+def prepare(command: c.Prepare, sandbox: Path) -> str:
     """Check that the ports are free, and create the data directory or take over existing data.
 
     Return the address to listen on, or "" for `command.host`.  Raises CannotStart and NoSuchData.
@@ -226,7 +219,7 @@ def prepare(command: Prepare, sandbox: Path) -> str:
     return listens_on
 
 
-def _take_over(old_data: OwnData, sandbox: Path, directory: Path) -> None:
+def _take_over(old_data: c.OwnData, sandbox: Path, directory: Path) -> None:
     """Move the data of the member's earlier task to `directory`.
 
     Raises CannotStart and NoSuchData.
@@ -244,7 +237,7 @@ def _take_over(old_data: OwnData, sandbox: Path, directory: Path) -> None:
         ) from error
 
 
-def _create_data_directory(directory: Path, command: Prepare) -> None:
+def _create_data_directory(directory: Path, command: c.Prepare) -> None:
     """Create an empty data directory, and check that its disk has space for the quota."""
     try:
         make_folder(directory.parent)
@@ -352,7 +345,7 @@ class MemberProbe(Port):
     A probe takes at most five times `PROBE_TIMEOUT` seconds, plus name resolution.
     """
 
-    carries_out = (ProbeMember,)
+    carries_out = (c.ProbeMember,)
     harmless = carries_out
     process = "executor"
     close_seconds = CLOSE_TIMEOUT
@@ -368,7 +361,7 @@ class MemberProbe(Port):
         self._spare.close()
 
     def _carry_out(self, command: Command) -> Event:
-        assert isinstance(command, ProbeMember)
+        assert isinstance(command, c.ProbeMember)
         url = command.client_url
         gateway = Gateway(url, PROBE_TIMEOUT, tls_identity=self._tls_identity, needs_alarms=False)
         return MemberProbed(run=command.run, health=self._spare.probe(gateway))

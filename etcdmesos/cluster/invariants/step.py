@@ -13,24 +13,7 @@ from etcdmesos.cluster.queries.expiry import certificate_report
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS, serves
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
-from etcdmesos.cluster.state.commands import (
-    AddLearner,
-    AllowWrites,
-    Command,
-    Defragment,
-    DeleteRecord,
-    DestroyVolumes,
-    DisarmAlarm,
-    Kill,
-    Launch,
-    MoveLeader,
-    PromoteLearner,
-    RemoveMember,
-    SendMessage,
-    Shutdown,
-    StopWrites,
-    Teardown,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import BY_DAMAGE, Member, Record, Role
@@ -40,21 +23,21 @@ from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Step
 
-MEMBERSHIP_COMMANDS = (AddLearner, PromoteLearner, RemoveMember)
+MEMBERSHIP_COMMANDS = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 """These commands change etcd's membership."""
 
-FENCED_COMMANDS = (*MEMBERSHIP_COMMANDS, Defragment, StopWrites, AllowWrites)
+FENCED_COMMANDS = (*MEMBERSHIP_COMMANDS, c.Defragment, c.StopWrites, c.AllowWrites)
 """These commands are sent only right after a confirmed write of the record."""
 
 CHANGING_COMMANDS = (
-    Launch,
-    DestroyVolumes,
-    Kill,
-    Shutdown,
-    SendMessage,
-    Teardown,
-    DisarmAlarm,
-    MoveLeader,
+    c.Launch,
+    c.DestroyVolumes,
+    c.Kill,
+    c.Shutdown,
+    c.SendMessage,
+    c.Teardown,
+    c.DisarmAlarm,
+    c.MoveLeader,
     *FENCED_COMMANDS,
 )
 """These commands change the cluster, so only the active scheduler may send them."""
@@ -90,31 +73,31 @@ def _check_commands_allowed(before: Model, step: Step[Model, Record]) -> None:
     paused = before.phase == model.phase == "paused"
     if paused and any(changes_the_cluster(change, model.record) for change in changes):
         raise InvariantBroken("the cluster would be changed while the scheduler is paused")
-    uninstalls = any(isinstance(command, Teardown | DeleteRecord) for command in step.commands)
+    uninstalls = any(isinstance(command, c.Teardown | c.DeleteRecord) for command in step.commands)
     if uninstalls and not (model.store.loaded and model.record.uninstalling):
         raise InvariantBroken("the cluster would be uninstalled before that step is saved")
 
 
-def changes_the_cluster(change: Command, record: Record) -> bool:
+def changes_the_cluster(change: c.Command, record: Record) -> bool:
     """Return whether the command changes the cluster, and so is forbidden during a pause.
 
     Messages to executors are allowed, because backups need them.  So is killing a task that belongs
     to no member, because it could serve as a second cluster.
     """
-    if isinstance(change, Kill):
+    if isinstance(change, c.Kill):
         return record.member_of_task(change.task_id) is not None
-    if isinstance(change, Shutdown):
+    if isinstance(change, c.Shutdown):
         return record.member_of_task(change.executor_id) is not None
-    return not isinstance(change, SendMessage)
+    return not isinstance(change, c.SendMessage)
 
 
 def _check_kills(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step` kills a member that the cluster needs."""
     model = step.model
     record = step.model.record
-    killed_ids = {command.task_id for command in step.commands if isinstance(command, Kill)}
+    killed_ids = {command.task_id for command in step.commands if isinstance(command, c.Kill)}
     killed_ids |= {
-        command.executor_id for command in step.commands if isinstance(command, Shutdown)
+        command.executor_id for command in step.commands if isinstance(command, c.Shutdown)
     }
     if not killed_ids:
         return
@@ -160,7 +143,7 @@ def _check_volumes(step: Step[Model, Record]) -> None:
     # Leftovers are former members whose data is kept until it is released.
     protected |= {leftover.name for leftover in record.leftovers if not leftover.released}
     for command in step.commands:
-        if not isinstance(command, DestroyVolumes):
+        if not isinstance(command, c.DestroyVolumes):
             continue
         owners = {claim.member for claim in claims_in(command.volumes)}
         if owners & protected:
@@ -180,13 +163,13 @@ def _check_reconfiguration(step: Step[Model, Record]) -> None:
         change = step.model.record.change
         if change is None or change.member != command.member:
             raise InvariantBroken("a membership change is not in the record")
-        if isinstance(command, RemoveMember):
+        if isinstance(command, c.RemoveMember):
             _check_removal(step.model, command)
     if changes and step.save is None:
         raise InvariantBroken("a membership change is not fenced by a write of the record")
 
 
-def _check_removal(model: Model, command: RemoveMember) -> None:
+def _check_removal(model: Model, command: c.RemoveMember) -> None:
     """Raise InvariantBroken if `command` removes a serving member that the cluster needs.
 
     A serving member may leave only if the rest still reach the target size.  Whether a member
@@ -204,7 +187,7 @@ def _check_defragmentation(step: Step[Model, Record]) -> None:
 
     A member does not respond during its defragmentation, so all the others are needed.
     """
-    defragmentations = [command for command in step.commands if isinstance(command, Defragment)]
+    defragmentations = [command for command in step.commands if isinstance(command, c.Defragment)]
     if defragmentations and len(_serving_voter_ids(step.model)) < step.model.record.target_size:
         raise InvariantBroken(
             f"{defragmentations[0].member} would be defragmented while a member is missing"
@@ -255,7 +238,7 @@ def _corrupt_or_stuck_ids(model: Model, answered: list[MemberView]) -> set[str]:
 def _check_launches(before: Model, step: Step[Model, Record]) -> None:
     """Raise InvariantBroken if `step` launches a task twice, unsaved, or on the wrong data."""
     launched = [
-        task for command in step.commands if isinstance(command, Launch) for task in command.tasks
+        task for command in step.commands if isinstance(command, c.Launch) for task in command.tasks
     ]
     if not launched:
         return

@@ -17,32 +17,9 @@ from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code, Reason, join_reasons
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.availability import State
-from etcdmesos.cluster.state.commands import (
-    Kill,
-    Launch,
-    ListSandbox,
-    ProbeMember,
-    ProbeProgress,
-    Shutdown,
-)
-from etcdmesos.cluster.state.events import (
-    CommandFailed,
-    CommandUnknown,
-    Disconnected,
-    FrameworkRefused,
-    LastWordsRead,
-    LeaderSeen,
-    LeadershipGained,
-    LeadershipLost,
-    LeadershipSuspended,
-    RecordPutAside,
-    RecordUnavailable,
-    SandboxListed,
-    SaveFailed,
-    Subscribed,
-    TaskUpdated,
-)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import (
     ChangeKind,
@@ -74,9 +51,9 @@ from etcdmesos.protocol.sandbox import lacks_data
 from etcdmesos.statemachine.step import Event, RecordLoaded
 from etcdmesos.statemachine.step import Step as StepResult
 
-_LEADERSHIP_EVENTS = (LeadershipGained, LeadershipSuspended, LeadershipLost, LeaderSeen)
-_MASTER_EVENTS = (Subscribed, Disconnected, FrameworkRefused)
-_RECORD_EVENTS = (RecordUnavailable, RecordPutAside, SaveFailed)
+_LEADERSHIP_EVENTS = (e.LeadershipGained, e.LeadershipSuspended, e.LeadershipLost, e.LeaderSeen)
+_MASTER_EVENTS = (e.Subscribed, e.Disconnected, e.FrameworkRefused)
+_RECORD_EVENTS = (e.RecordUnavailable, e.RecordPutAside, e.SaveFailed)
 _CHANGE_TEXTS = {
     ChangeKind.ADD: ("adding {} as a learner", "added {} as a learner"),
     ChangeKind.PROMOTE: ("promoting {} to voter", "promoted {} to voter"),
@@ -250,13 +227,13 @@ def _term_and_leader(model: Model) -> tuple[int, str]:
 
 def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryEntry]:
     """Yield the entries that describe the event itself, such as a task update or a failure."""
-    if isinstance(event, TaskUpdated):
+    if isinstance(event, e.TaskUpdated):
         yield from _task_update_history(event, before, now)
-    elif isinstance(event, LastWordsRead):
+    elif isinstance(event, e.LastWordsRead):
         stderr_note = f"its stderr ends with: {event.text}" if event.text else "its stderr is empty"
         text = f"{event.status.task_id} exited without a reason; {stderr_note}"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
-    elif isinstance(event, SandboxListed) and lacks_data(event.entries):
+    elif isinstance(event, e.SandboxListed) and lacks_data(event.entries):
         text = f"the sandbox of {event.task_id} has no data, according to its agent"
         yield HistoryEntry(kind=HistoryKind.TASK, text=text, warning=True)
     elif isinstance(event, _LEADERSHIP_EVENTS):
@@ -265,23 +242,23 @@ def _event_history(event: Event, before: Model, now: float) -> Iterator[HistoryE
         yield _event_entry(HistoryKind.MASTER, event)
     elif isinstance(event, _RECORD_EVENTS):
         yield _event_entry(HistoryKind.RECORD, event)
-    elif isinstance(event, CommandFailed | CommandUnknown):
+    elif isinstance(event, e.CommandFailed | e.CommandUnknown):
         command = event.command
-        if not isinstance(command, ProbeMember | ProbeProgress | ListSandbox):
+        if not isinstance(command, c.ProbeMember | c.ProbeProgress | c.ListSandbox):
             yield _failure_entry(event)
 
 
-def _failure_entry(event: CommandFailed | CommandUnknown) -> HistoryEntry:
+def _failure_entry(event: e.CommandFailed | e.CommandUnknown) -> HistoryEntry:
     """Return the warning for a command that has not succeeded, with its member or task."""
     command = event.command
-    outcome = "failed" if isinstance(event, CommandFailed) else "has an unknown result"
+    outcome = "failed" if isinstance(event, e.CommandFailed) else "has an unknown result"
     target = getattr(command, "member", "") or getattr(command, "task_id", "")
     topic = f"{type(command).__name__} {outcome}" + (f" for {target}" if target else "")
     text = f"{topic}: {_single_line(event.reason)}"
     return HistoryEntry(kind=HistoryKind.FAILURE, text=text, warning=True, topic=topic)
 
 
-def _task_update_history(event: TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
+def _task_update_history(event: e.TaskUpdated, before: Model, now: float) -> Iterator[HistoryEntry]:
     """Yield an entry if a task's state or health has changed.  Unplanned failures are warnings."""
     status = event.status
     previous = before.tasks.get(status.task_id)
@@ -342,7 +319,7 @@ def _event_entry(kind: HistoryKind, event: Event) -> HistoryEntry:
     return HistoryEntry(
         kind=kind,
         text=f"{title}: {_single_line('; '.join(details))}" if details else title,
-        warning=not isinstance(event, LeadershipGained | Subscribed),
+        warning=not isinstance(event, e.LeadershipGained | e.Subscribed),
         topic=title if quotes_error else "",
     )
 
@@ -434,14 +411,14 @@ def _change_succeeded(change: MembershipChange, after: Record) -> bool:
 def _command_history(step: StepResult[Model, Record]) -> Iterator[HistoryEntry]:
     """Yield entries for the step's commands that launch or stop a task, or stop an executor."""
     for command in step.commands:
-        if isinstance(command, Launch):
+        if isinstance(command, c.Launch):
             for task in command.tasks:
                 yield _launch_entry(step.model.record, task.id, task.agent_id)
-        elif isinstance(command, Kill):
+        elif isinstance(command, c.Kill):
             text = f"stopping task {command.task_id}"
             warning = _is_expected_to_run(command.task_id, step.model.record)
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=warning)
-        elif isinstance(command, Shutdown):
+        elif isinstance(command, c.Shutdown):
             text = f"shutting down executor {command.executor_id}"
             yield HistoryEntry(kind=HistoryKind.END, text=text, warning=True)
 

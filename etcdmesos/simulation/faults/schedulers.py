@@ -6,15 +6,7 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from etcdmesos.cluster.state.commands import (
-    Acknowledge,
-    AddLearner,
-    Launch,
-    ProbeMember,
-    ProbeProgress,
-    PromoteLearner,
-    RemoveMember,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.simulation.faults.base import Fault, NeedsScheduler, cut_links
 from etcdmesos.simulation.simulated.mesos.master import MASTER as MASTER_ADDRESS
 from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
@@ -55,7 +47,7 @@ class SchedulerCrashes(NeedsScheduler, Fault):
 
         def should_crash(command: Command) -> bool:
             nonlocal commands_left
-            if isinstance(command, ProbeMember | ProbeProgress):
+            if isinstance(command, c.ProbeMember | c.ProbeProgress):
                 return False
             commands_left -= 1
             return commands_left < 0
@@ -76,11 +68,11 @@ class SchedulerCrashesAtLaunch(NeedsScheduler, Fault):
 
         def should_crash(command: Command) -> bool:
             nonlocal launches
-            if isinstance(command, Launch):
+            if isinstance(command, c.Launch):
                 launches += 1
                 return launches > launches_allowed
             all_launched = launches >= launches_allowed
-            return all_launched and crash_at_acknowledgement and isinstance(command, Acknowledge)
+            return all_launched and crash_at_acknowledgement and isinstance(command, c.Acknowledge)
 
         world.scheduler.crash_before(should_crash)
 
@@ -99,7 +91,7 @@ class SchedulerCrashesAtChange(NeedsScheduler, Fault):
             nonlocal changes_left
             if changes_left < 0:
                 return True  # this is the first command after the chosen change
-            if isinstance(command, AddLearner | PromoteLearner | RemoveMember):
+            if isinstance(command, c.AddLearner | c.PromoteLearner | c.RemoveMember):
                 changes_left -= 1
                 return changes_left < 0 and not crash_after
             return False

@@ -9,17 +9,8 @@ from attrs import evolve
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import learner
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import (
-    AddLearner,
-    Decline,
-    Kill,
-    Launch,
-    OfMembership,
-    PromoteLearner,
-    RemoveMember,
-    Revive,
-)
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.phases import REPAIR_PHASES
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Record, Step
@@ -59,7 +50,7 @@ def promotes_at_once() -> Cores:
             joining is None
             or joining.step is not Step.JOINING
             or model.record.change is not None
-            or model.under_way(OfMembership)
+            or model.under_way(c.OfMembership)
             or view.member_list is None
             or not health.serving
         ):
@@ -73,7 +64,7 @@ def promotes_at_once() -> Cores:
             id=joining.id,
             generation=model.record.generation,
         )
-        promotion = PromoteLearner(
+        promotion = c.PromoteLearner(
             member=joining.name, id=joining.id, client_url=serving_member.client_url
         )
         return context.update_record(change=change).ask(promotion).check_again()
@@ -88,7 +79,7 @@ def asks_again_without_looking() -> Cores:
 
     def falsify(context: Context, result: Context) -> Context:
         command = getattr(context.event, "command", None)
-        if not isinstance(command, AddLearner) or isinstance(context.event, CommandDone):
+        if not isinstance(command, c.AddLearner) or isinstance(context.event, CommandDone):
             return result
         stale_list = context.model.membership.member_list
         return result.update(membership=evolve(result.model.membership, member_list=stale_list))
@@ -198,7 +189,7 @@ def launches_before_it_is_listed() -> Cores:
     MemberAdd."""
 
     def falsify(context: Context, result: Context) -> Context:
-        additions = [command for command in result.commands if isinstance(command, AddLearner)]
+        additions = [command for command in result.commands if isinstance(command, c.AddLearner)]
         view = result.model.membership
         if not additions or view.member_list is None:
             return result
@@ -230,7 +221,7 @@ def reuses_the_name_of_the_removed() -> Cores:
     """Plant a bug: a replacement gets a removed member's name instead of a new one."""
 
     def falsify(context: Context, result: Context) -> Context:
-        additions = [command for command in result.commands if isinstance(command, AddLearner)]
+        additions = [command for command in result.commands if isinstance(command, c.AddLearner)]
         if not additions or result.model.record.next_member == context.model.record.next_member:
             return result
         # A new member was just named.  Give it the lowest unused name instead.
@@ -254,7 +245,7 @@ def _with_learner_renamed(result: Context, fresh_name: str, name: str) -> Contex
         for key, placement in result.model.placements.items()
     }
     renamed = result.update_record(members=members, change=change).update(placements=placements)
-    return change_commands(renamed, AddLearner, lambda command: evolve(command, member=name))
+    return change_commands(renamed, c.AddLearner, lambda command: evolve(command, member=name))
 
 
 @planted("changes_are_on_record")
@@ -263,7 +254,7 @@ def asks_before_it_is_on_record() -> Cores:
     the original etcd-mesos."""
 
     def drop_save(result: CoreStep[Model, Record]) -> CoreStep[Model, Record]:
-        changes = AddLearner | PromoteLearner | RemoveMember
+        changes = c.AddLearner | c.PromoteLearner | c.RemoveMember
         changes_membership = any(isinstance(command, changes) for command in result.commands)
         return evolve(result, save=None) if changes_membership else result
 
@@ -283,7 +274,7 @@ def kills_who_lost_the_quorum() -> Cores:
             leaderless = view.latest is not None and not view.latest.leader
             if leaderless and member.step is Step.VOTER and member.tasks:
                 task = member.tasks[-1]
-                return result.emit(Kill(task_id=task.id, agent_id=task.agent_id))
+                return result.emit(c.Kill(task_id=task.id, agent_id=task.agent_id))
         return result
 
     return with_changed_result("plan_kills", falsify)
@@ -295,8 +286,8 @@ def accepts_twice() -> Cores:
     one."""
 
     def around(step: ClusterStep) -> ClusterStep:
-        launch_by_task: dict[str, Launch] = {}
-        refused: list[Launch] = []
+        launch_by_task: dict[str, c.Launch] = {}
+        refused: list[c.Launch] = []
 
         def repeating_step(model: Model, event: Event, now: float) -> CoreStep[Model, Record]:
             if isinstance(event, e.RecordLoaded):
@@ -308,9 +299,9 @@ def accepts_twice() -> Cores:
                     refused.append(launch)
                     # Hide the refusal from the scheduler, and ask for offers to retry with.
                     result = step(model, TimerFired(), now)
-                    return evolve(result, commands=(*result.commands, Revive()))
+                    return evolve(result, commands=(*result.commands, c.Revive()))
             result = step(model, event, now)
-            for launch in (command for command in result.commands if isinstance(command, Launch)):
+            for launch in (command for command in result.commands if isinstance(command, c.Launch)):
                 launch_by_task.update((task.id, launch) for task in launch.tasks)
             if (
                 refused
@@ -326,7 +317,7 @@ def accepts_twice() -> Cores:
 
 
 def _with_repeated_launch(
-    result: CoreStep[Model, Record], refused: list[Launch], event: e.OffersReceived
+    result: CoreStep[Model, Record], refused: list[c.Launch], event: e.OffersReceived
 ) -> CoreStep[Model, Record]:
     """Return `result` changed to repeat a refused launch, if `event` has an offer from its
     agent."""
@@ -334,7 +325,7 @@ def _with_repeated_launch(
     offers = tuple(offer.id for offer in event.offers if offer.agent_id == agent)
     if not offers:
         return result
-    kept = tuple(command for command in result.commands if not isinstance(command, Decline))
+    kept = tuple(command for command in result.commands if not isinstance(command, c.Decline))
     return evolve(result, commands=(*kept, evolve(refused.pop(), offer_ids=offers)))
 
 
@@ -349,7 +340,7 @@ def does_not_wait_for_the_outcome() -> Cores:
             others = [
                 pending
                 for pending in model.commands_asked
-                if not isinstance(pending.command, OfMembership)
+                if not isinstance(pending.command, c.OfMembership)
             ]
             context = context.update(commands_asked=tuple(others))
         return ACTIONS["plan_membership"](context)

@@ -30,15 +30,7 @@ from etcdmesos.backups.changes import Revision, Segment
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.backups.source import NoSuchBackup, Source
 from etcdmesos.change_log.model import DiscardChanges, OpenLog, ReadChanges, StoreSegment
-from etcdmesos.cluster.state.commands import (
-    CheckBackup,
-    FindChanges,
-    FindStoredChanges,
-    PublishChanges,
-    PublishSnapshot,
-    UnpublishSnapshot,
-    VerifyBackup,
-)
+from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import (
     BackupChecked,
     BackupDamaged,
@@ -186,7 +178,7 @@ class BackupPort(_TargetPort):
     """The port for the commands that take and manage backups."""
 
     carries_out = RealPort.carries_out
-    slow_commands = (VerifyBackup,)
+    slow_commands = (c.VerifyBackup,)
 
     def _execute(self, command: Command) -> Event:
         """Run the real adapter's code.  After listing the backups, also save their index."""
@@ -277,8 +269,8 @@ class ChangeLogPort(_TargetPort):
 class ChangesPort(_TargetPort):
     """The port for the change log revisions that a reseed adds to a survivor's data."""
 
-    carries_out: tuple[type, ...] = (FindChanges, FindStoredChanges, PublishChanges)
-    slow_commands = (FindStoredChanges,)
+    carries_out: tuple[type, ...] = (c.FindChanges, c.FindStoredChanges, c.PublishChanges)
+    slow_commands = (c.FindStoredChanges,)
 
     def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
@@ -288,9 +280,9 @@ class ChangesPort(_TargetPort):
     def submit(self, command: Command, /) -> None:
         """Start `command`.  Only FindStoredChanges waits for the target."""
         event: Event
-        if isinstance(command, FindChanges):
+        if isinstance(command, c.FindChanges):
             event = find_changes_in_memory(command, self._log_in_memory())
-        elif isinstance(command, PublishChanges):
+        elif isinstance(command, c.PublishChanges):
             url = self._process.publish("", command.seconds, revisions=partial(self._read, command))
             event = ChangesPublished(after=command.after, last=command.last, url=url)
         else:
@@ -299,10 +291,10 @@ class ChangesPort(_TargetPort):
         self._clock.call_after(_REQUEST_SECONDS[0], self._process.post, event)
 
     def _execute(self, command: Command) -> Event:
-        assert isinstance(command, FindStoredChanges)
+        assert isinstance(command, c.FindStoredChanges)
         return find_changes_at_target(command, self._open_repository(), self._log_in_memory())
 
-    def _read(self, command: PublishChanges) -> Iterable[Revision]:
+    def _read(self, command: c.PublishChanges) -> Iterable[Revision]:
         """Read the change log revisions that `command` published, when an executor fetches them."""
         return published_revisions(command, self._open_repository, self._log_in_memory())
 
@@ -316,8 +308,8 @@ class ChangesPort(_TargetPort):
 class RestorePort(_TargetPort):
     """The port that finds, verifies and publishes the backup for a restore."""
 
-    carries_out: tuple[type, ...] = (CheckBackup, PublishSnapshot, UnpublishSnapshot)
-    slow_commands = (CheckBackup,)
+    carries_out: tuple[type, ...] = (c.CheckBackup, c.PublishSnapshot, c.UnpublishSnapshot)
+    slow_commands = (c.CheckBackup,)
 
     def __init__(self, process: SchedulerProcess, recent: Callable[[], Segment | None]) -> None:
         """Create the port.  `recent` returns the part of the change log that is in memory."""
@@ -327,7 +319,7 @@ class RestorePort(_TargetPort):
 
     def submit(self, command: Command, /) -> None:
         """Queue `command`.  UnpublishSnapshot invalidates the URL at once."""
-        if isinstance(command, UnpublishSnapshot):
+        if isinstance(command, c.UnpublishSnapshot):
             self._process.unpublish()
         super().submit(command)
 
@@ -336,14 +328,14 @@ class RestorePort(_TargetPort):
         self._process.unpublish()
 
     def _execute(self, command: Command) -> Event:
-        if isinstance(command, PublishSnapshot):
+        if isinstance(command, c.PublishSnapshot):
             return self._publish_snapshot(command)
-        if isinstance(command, UnpublishSnapshot):
+        if isinstance(command, c.UnpublishSnapshot):
             return CommandDone(command=command)
-        assert isinstance(command, CheckBackup)
+        assert isinstance(command, c.CheckBackup)
         return self._check(command)
 
-    def _check(self, command: CheckBackup) -> BackupChecked | BackupDamaged:
+    def _check(self, command: c.CheckBackup) -> BackupChecked | BackupDamaged:
         """Verify a backup for a restore, and cache the point-in-time snapshot if one was built."""
         self._rebuilt = None
         if self._storage.cutting:
@@ -355,7 +347,7 @@ class RestorePort(_TargetPort):
             self._rebuilt = answer.point, snapshot
         return answer
 
-    def _publish_snapshot(self, command: PublishSnapshot) -> Event:
+    def _publish_snapshot(self, command: c.PublishSnapshot) -> Event:
         """Serve the backup, or its point-in-time snapshot, at a temporary URL for an executor."""
         point, snapshot = (
             self._point_in_time_snapshot(command) if command.point.moment else (command.point, None)
@@ -363,7 +355,7 @@ class RestorePort(_TargetPort):
         url = self._process.publish(point.name, command.seconds, rebuilt_snapshot=snapshot)
         return SnapshotPublished(point=point, url=url)
 
-    def _point_in_time_snapshot(self, command: PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
+    def _point_in_time_snapshot(self, command: c.PublishSnapshot) -> tuple[RestorePoint, Snapshot]:
         """Return the restore point and its snapshot.  Build it unless this process already has."""
         point = command.point
         cached_point = self._rebuilt[0] if self._rebuilt is not None else None
@@ -371,7 +363,7 @@ class RestorePort(_TargetPort):
         if cached_point is None or (cached_point.name, cached_point.moment) != wanted:
             source = Source(name=point.name, at=point.moment)
             # An empty `origin` accepts a backup with any framework ID.
-            check = CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
+            check = c.CheckBackup(source=source, origin="", refused=(), seconds=command.seconds)
             # A successful check builds the snapshot, and leaves it in `_rebuilt`.
             if isinstance(answer := self._check(check), BackupDamaged):
                 raise NoSuchBackup(f"{answer.name} {answer.reason}".strip())

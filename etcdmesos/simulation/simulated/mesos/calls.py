@@ -8,32 +8,8 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Sequence
 
-from etcdmesos.cluster.state.commands import (
-    AcceptInverseOffers,
-    Acknowledge,
-    Command,
-    Decline,
-    DestroyVolumes,
-    Kill,
-    Launch,
-    Reconcile,
-    Revive,
-    SendMessage,
-    Shutdown,
-    Suppress,
-    Teardown,
-)
-from etcdmesos.cluster.state.events import (
-    AgentLost,
-    Event,
-    ExecutorLost,
-    ExecutorSaid,
-    FrameworkRefused,
-    OfferRescinded,
-    OffersReceived,
-    Subscribed,
-    TaskUpdated,
-)
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
 from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import offer_operations
@@ -42,10 +18,10 @@ from etcdmesos.mesos.tasks import TaskStatus, task_info
 NO_FILTER = {"refuse_seconds": 0.0}
 
 
-def to_api_call(command: Command, framework_id: str) -> Json:
+def to_api_call(command: c.Command, framework_id: str) -> Json:
     """Return the v1 API call for a scheduler's command."""
     match command:
-        case Launch(offer_ids=offer_ids, tasks=tasks):
+        case c.Launch(offer_ids=offer_ids, tasks=tasks):
             preparations = [
                 operation
                 for task in tasks
@@ -58,39 +34,39 @@ def to_api_call(command: Command, framework_id: str) -> Json:
             launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
             filters = NO_FILTER if preparations else {}
             return _accept(offer_ids, [*preparations, launch], filters)
-        case DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
+        case c.DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
             operations = [
                 *offer_operations("DESTROY", "volumes", volumes),
                 *offer_operations("UNRESERVE", "resources", reserved),
             ]
             return _accept(offer_ids, operations, NO_FILTER)
-        case Decline(offer_ids=offer_ids, refuse_seconds=seconds):
+        case c.Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             filters = {"refuse_seconds": seconds}
             return _call("DECLINE", {"offer_ids": _ids(offer_ids), "filters": filters})
-        case Acknowledge(status=status):
+        case c.Acknowledge(status=status):
             return _call(
                 "ACKNOWLEDGE", {**_task(status.task_id, status.agent_id), "uuid": status.uuid}
             )
-        case Reconcile(tasks=tasks):
+        case c.Reconcile(tasks=tasks):
             return _call("RECONCILE", {"tasks": [_task(*ids) for ids in tasks]})
-        case Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
+        case c.Kill(task_id=task_id, agent_id=agent_id, grace_seconds=seconds):
             policy = {"grace_period": {"nanoseconds": int(seconds * 1e9)}}
             return _call("KILL", {**_task(task_id, agent_id), "kill_policy": policy})
-        case Shutdown(executor_id=executor_id, agent_id=agent_id):
+        case c.Shutdown(executor_id=executor_id, agent_id=agent_id):
             return _call("SHUTDOWN", _executor(executor_id, agent_id))
-        case SendMessage(executor_id=executor_id, agent_id=agent_id, data=data):
+        case c.SendMessage(executor_id=executor_id, agent_id=agent_id, data=data):
             text = base64.b64encode(data).decode("ascii")
             return _call("MESSAGE", {**_executor(executor_id, agent_id), "data": text})
-        case AcceptInverseOffers() | Suppress() | Revive() | Teardown():
+        case c.AcceptInverseOffers() | c.Suppress() | c.Revive() | c.Teardown():
             return {"type": _BODILESS_CALL_TYPES[type(command)]}
     raise AssertionError(command)
 
 
-_BODILESS_CALL_TYPES: dict[type[Command], str] = {
-    AcceptInverseOffers: "ACCEPT_INVERSE_OFFERS",
-    Suppress: "SUPPRESS",
-    Revive: "REVIVE",
-    Teardown: "TEARDOWN",
+_BODILESS_CALL_TYPES: dict[type[c.Command], str] = {
+    c.AcceptInverseOffers: "ACCEPT_INVERSE_OFFERS",
+    c.Suppress: "SUPPRESS",
+    c.Revive: "REVIVE",
+    c.Teardown: "TEARDOWN",
 }
 
 
@@ -119,34 +95,34 @@ def _executor(executor_id: str, agent_id: str) -> Json:
     return {"executor_id": {"value": executor_id}, "agent_id": {"value": agent_id}}
 
 
-def to_scheduler_event(event: JsonView) -> Event | None:
+def to_scheduler_event(event: JsonView) -> e.Event | None:
     """Return the scheduler's event for a v1 API event, or None if the adapter ignores it."""
     kind = event["type"]
     body = event.get(kind.lower(), {})
     match kind:
         case "SUBSCRIBED":
             master = f"{body['master_info']['hostname']}:5050"
-            return Subscribed(framework_id=body["framework_id"]["value"], master=master)
+            return e.Subscribed(framework_id=body["framework_id"]["value"], master=master)
         case "OFFERS":
-            return OffersReceived(offers=tuple(map(Offer.from_json, body["offers"])))
+            return e.OffersReceived(offers=tuple(map(Offer.from_json, body["offers"])))
         case "RESCIND":
-            return OfferRescinded(offer_id=body["offer_id"]["value"])
+            return e.OfferRescinded(offer_id=body["offer_id"]["value"])
         case "UPDATE":
-            return TaskUpdated(status=TaskStatus.from_json(body["status"]))
+            return e.TaskUpdated(status=TaskStatus.from_json(body["status"]))
         case "MESSAGE":
-            return ExecutorSaid(
+            return e.ExecutorSaid(
                 agent_id=body["agent_id"]["value"],
                 executor_id=body["executor_id"]["value"],
                 data=base64.b64decode(body["data"]),
             )
         case "FAILURE" if "executor_id" in body:
-            return ExecutorLost(
+            return e.ExecutorLost(
                 agent_id=body["agent_id"]["value"],
                 executor_id=body["executor_id"]["value"],
                 wait_status=body["status"],
             )
         case "FAILURE":
-            return AgentLost(agent_id=body["agent_id"]["value"])
+            return e.AgentLost(agent_id=body["agent_id"]["value"])
         case "ERROR":
-            return FrameworkRefused(message=body["message"])
+            return e.FrameworkRefused(message=body["message"])
     return None

@@ -10,17 +10,8 @@ import base64
 from collections import deque
 from typing import Any
 
+from etcdmesos.executor import events as e
 from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
-from etcdmesos.executor.events import (
-    Disconnected,
-    KillAsked,
-    MessageReceived,
-    ShutdownAsked,
-    Subscribed,
-    TaskLaunched,
-    UpdateAcknowledged,
-    UpdateRefused,
-)
 from etcdmesos.executor.model import Update
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.model.process import Json
@@ -110,7 +101,7 @@ class ExecutorPort:
         elif isinstance(response, Refused):
             reason = f"the agent answered {response.status}: {response.text}"
             if response.status == 400:
-                self._post(UpdateRefused(uuid=command.update.uuid, reason=reason))
+                self._post(e.UpdateRefused(uuid=command.update.uuid, reason=reason))
             else:
                 self._post(CommandFailed(command=command, reason=reason))
         else:
@@ -182,7 +173,7 @@ class _Subscription:
         self._ended = True
         self.up = False
         self._channel.client.close()
-        self._post(Disconnected(reason=reason, rejected=rejected))
+        self._post(e.Disconnected(reason=reason, rejected=rejected))
 
     def _on_event(self, event: Json) -> None:
         """Translate an event from the agent into the executor's event, and post it."""
@@ -191,20 +182,20 @@ class _Subscription:
         match kind:
             case "SUBSCRIBED":
                 self.up = True
-                self._post(Subscribed())
+                self._post(e.Subscribed())
             case "LAUNCH":
                 task = body["task"]
                 task_id = task["task_id"]["value"]
                 data = base64.b64decode(task["data"])
-                self._post(TaskLaunched(task_id=task_id, data=data, task_info=task_id))
+                self._post(e.TaskLaunched(task_id=task_id, data=data, task_info=task_id))
             case "KILL":
                 period = body.get("kill_policy", {}).get("grace_period")
                 grace = None if period is None else period["nanoseconds"] / 1e9
-                self._post(KillAsked(task_id=body["task_id"]["value"], grace_seconds=grace))
+                self._post(e.KillAsked(task_id=body["task_id"]["value"], grace_seconds=grace))
             case "ACKNOWLEDGED":
                 uuid = base64.b64decode(body["uuid"]).hex()
-                self._post(UpdateAcknowledged(task_id=body["task_id"]["value"], uuid=uuid))
+                self._post(e.UpdateAcknowledged(task_id=body["task_id"]["value"], uuid=uuid))
             case "MESSAGE":
-                self._post(MessageReceived(data=base64.b64decode(body["data"])))
+                self._post(e.MessageReceived(data=base64.b64decode(body["data"])))
             case "SHUTDOWN":
-                self._post(ShutdownAsked(by="the agent says so"))
+                self._post(e.ShutdownAsked(by="the agent says so"))

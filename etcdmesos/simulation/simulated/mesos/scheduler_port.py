@@ -11,30 +11,8 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.commands import (
-    MESOS_CALLS,
-    Acknowledge,
-    Command,
-    Launch,
-    ListSandbox,
-    ReadLastWords,
-    ReadMaintenance,
-    ReadMasterState,
-    Subscribe,
-)
-from etcdmesos.cluster.state.events import (
-    CommandDone,
-    CommandFailed,
-    CommandUnknown,
-    Disconnected,
-    Event,
-    FrameworkRefused,
-    LastWordsRead,
-    MaintenanceRead,
-    MasterStateRead,
-    SandboxListed,
-    Subscribed,
-)
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.mesos.master_state import MasterState
@@ -68,9 +46,9 @@ class Subscription:
         self,
         channels: Channels,
         endpoint: str,
-        post: Post[Event],
+        post: Post[e.Event],
         info: FrameworkInfo,
-        command: Subscribe,
+        command: c.Subscribe,
     ) -> None:
         self.framework_id = command.framework_id
         self._suppressed = command.suppressed
@@ -124,16 +102,16 @@ class Subscription:
             return
         self._last_event_time = self._network.clock.now
         event = to_scheduler_event(api_event)
-        if isinstance(event, FrameworkRefused):
+        if isinstance(event, e.FrameworkRefused):
             self._refused = True
             self._post(event)
             self.end(f"the master sent ERROR: {event.message}")
-        elif isinstance(event, Subscribed):
+        elif isinstance(event, e.Subscribed):
             self._on_subscribed(event)
         elif event is not None and self.up:
             self._post(event)
 
-    def _on_subscribed(self, event: Subscribed) -> None:
+    def _on_subscribed(self, event: e.Subscribed) -> None:
         self.framework_id = event.framework_id
         self.up = self._established = True
         if self._deadline is not None:
@@ -164,7 +142,7 @@ class Subscription:
             self._channel.client.close()
         # If the master refused the SUBSCRIBE, FrameworkRefused has already reported the end.
         if self._established or not self._refused:
-            self._post(Disconnected(reason=reason))
+            self._post(e.Disconnected(reason=reason))
 
 
 CALL_TIMEOUT_SECONDS = 10.0
@@ -178,15 +156,15 @@ class SchedulerPort:
     """A CommandPort for one scheduler process at the network endpoint `endpoint`."""
 
     carries_out: tuple[type, ...] = (
-        *MESOS_CALLS,
-        ReadMasterState,
-        ReadMaintenance,
-        ReadLastWords,
-        ListSandbox,
+        *c.MESOS_CALLS,
+        c.ReadMasterState,
+        c.ReadMaintenance,
+        c.ReadLastWords,
+        c.ListSandbox,
     )
 
     def __init__(
-        self, channels: Channels, endpoint: str, post: Post[Event], info: FrameworkInfo
+        self, channels: Channels, endpoint: str, post: Post[e.Event], info: FrameworkInfo
     ) -> None:
         self._channels = channels
         self._network = channels.network
@@ -195,25 +173,25 @@ class SchedulerPort:
         self._info = info
         self._subscription: Subscription | None = None
         # Each waiting command, with the subscription and the time at which it was submitted.
-        self._queue: deque[tuple[Command, Subscription | None, float]] = deque()
-        self._current_call: tuple[Command, Subscription] | None = None
+        self._queue: deque[tuple[c.Command, Subscription | None, float]] = deque()
+        self._current_call: tuple[c.Command, Subscription] | None = None
         self._closed = False
 
-    def submit(self, command: Command, /) -> None:
+    def submit(self, command: c.Command, /) -> None:
         """Start a read at once, or queue any other command.  The outcome is posted as an event."""
-        if isinstance(command, ReadMasterState):
+        if isinstance(command, c.ReadMasterState):
             self._read_state(command)
             return
-        if isinstance(command, ReadMaintenance):
+        if isinstance(command, c.ReadMaintenance):
             self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_schedule, command)
             return
-        if isinstance(command, ReadLastWords):
+        if isinstance(command, c.ReadLastWords):
             self._network.clock.call_after(READ_LATENCY_SECONDS, self._read_stderr, command)
             return
-        if isinstance(command, ListSandbox):
+        if isinstance(command, c.ListSandbox):
             self._network.clock.call_after(READ_LATENCY_SECONDS, self._list_sandbox, command)
             return
-        if isinstance(command, Subscribe):
+        if isinstance(command, c.Subscribe):
             self._end_subscription("closed in favour of a new subscription")
             self._subscription = Subscription(
                 self._channels, self._endpoint, self._post, self._info, command
@@ -237,30 +215,30 @@ class SchedulerPort:
             # The real adapter cuts the call's connection.
             command, _ = self._current_call
             self._current_call = None
-            self._post(CommandUnknown(command=command, reason=reason))
+            self._post(e.CommandUnknown(command=command, reason=reason))
 
     # Calls
 
     def _run_queue(self) -> None:
         while self._queue and self._current_call is None:
             command, subscription, submitted_at = self._queue.popleft()
-            if isinstance(command, Subscribe):
+            if isinstance(command, c.Subscribe):
                 assert subscription is not None
                 subscription.start()
             else:
                 self._send_call(command, subscription, submitted_at)
 
     def _send_call(
-        self, command: Command, subscription: Subscription | None, submitted_at: float
+        self, command: c.Command, subscription: Subscription | None, submitted_at: float
     ) -> None:
         blocker = self._send_blocker(command, subscription, submitted_at)
         if blocker or subscription is None:
-            self._post(CommandFailed(command=command, reason=blocker))
-        elif isinstance(command, Acknowledge) and not command.status.uuid:
+            self._post(e.CommandFailed(command=command, reason=blocker))
+        elif isinstance(command, c.Acknowledge) and not command.status.uuid:
             # An update without a uuid comes from the master, and needs no acknowledgement.
-            self._post(CommandDone(command=command))
+            self._post(e.CommandDone(command=command))
         elif not subscription.up:
-            self._post(CommandFailed(command=command, reason="not subscribed"))
+            self._post(e.CommandFailed(command=command, reason="not subscribed"))
         else:
             call = self._current_call = (command, subscription)
             self._network.call(
@@ -272,35 +250,35 @@ class SchedulerPort:
             )
 
     def _send_blocker(
-        self, command: Command, subscription: Subscription | None, submitted_at: float
+        self, command: c.Command, subscription: Subscription | None, submitted_at: float
     ) -> str:
         """Return why the command must fail without being sent, or ""."""
         if subscription is None:
             return "not subscribed"
         if self._network.clock.now - submitted_at > CALL_TIMEOUT_SECONDS:
             return f"waited {CALL_TIMEOUT_SECONDS:g} s behind other calls"
-        if isinstance(command, Launch) and not command.tasks:
+        if isinstance(command, c.Launch) and not command.tasks:
             return "there is no task to launch"
         return ""
 
-    def _on_response(self, call: tuple[Command, Subscription], response: Any) -> None:
+    def _on_response(self, call: tuple[c.Command, Subscription], response: Any) -> None:
         """Post the outcome of a call, and send the next.  A response of None means success."""
         if self._current_call is not call or self._closed:
             return
         self._current_call = None
         command = call[0]
         if response is None:
-            self._post(CommandDone(command=command))
+            self._post(e.CommandDone(command=command))
         elif isinstance(response, Refused):
             reason = f"the master answered {response.status}: {response.text}"
-            self._post(CommandFailed(command=command, reason=reason))
+            self._post(e.CommandFailed(command=command, reason=reason))
         else:
             self._post(response.outcome_of(command))
         self._run_queue()
 
     # The state
 
-    def _read_state(self, command: ReadMasterState) -> None:
+    def _read_state(self, command: c.ReadMasterState) -> None:
         request = ReadState(self._info.name)
         self._network.call(
             self._endpoint,
@@ -310,11 +288,11 @@ class SchedulerPort:
             lambda response: self._on_state_response(command, response),
         )
 
-    def _on_state_response(self, command: ReadMasterState, response: Any) -> None:
+    def _on_state_response(self, command: c.ReadMasterState, response: Any) -> None:
         if self._closed:
             return
         if isinstance(response, MasterState):
-            event = MasterStateRead(
+            event = e.MasterStateRead(
                 state=evolve(response, frameworks=()) if command.agents_only else response,
                 subscription=command.subscription,
                 agents_only=command.agents_only,
@@ -322,22 +300,22 @@ class SchedulerPort:
             self._post(event)
         else:
             reason = response.text if isinstance(response, Refused) else response.value
-            self._post(CommandFailed(command=command, reason=reason))
+            self._post(e.CommandFailed(command=command, reason=reason))
 
-    def _read_stderr(self, command: ReadLastWords) -> None:
+    def _read_stderr(self, command: c.ReadLastWords) -> None:
         """Answer a request for an exited executor's stderr, which is empty in the simulation."""
         if not self._closed:
-            self._post(LastWordsRead(member=command.member, status=command.status, text=""))
+            self._post(e.LastWordsRead(member=command.member, status=command.status, text=""))
 
-    def _list_sandbox(self, command: ListSandbox) -> None:
+    def _list_sandbox(self, command: c.ListSandbox) -> None:
         agent = self._responsive_agent(command.agent_id)
         if agent is None:
-            timeout = CommandFailed(command=command, reason="the agent does not answer")
+            timeout = e.CommandFailed(command=command, reason="the agent does not answer")
             self._network.clock.call_after(CALL_TIMEOUT_SECONDS, self._post_unless_closed, timeout)
         elif (entries := agent.browse(command.path)) is None:
-            self._post_unless_closed(CommandFailed(command=command, reason="404 from the agent"))
+            self._post_unless_closed(e.CommandFailed(command=command, reason="404 from the agent"))
         else:
-            self._post_unless_closed(SandboxListed(task_id=command.task_id, entries=entries))
+            self._post_unless_closed(e.SandboxListed(task_id=command.task_id, entries=entries))
 
     def _responsive_agent(self, agent_id: str) -> Agent | None:
         """Return the agent if the master knows its address, and it would answer this scheduler."""
@@ -350,11 +328,11 @@ class SchedulerPort:
             return None
         return agent if self._network.connected(self._endpoint, host) else None
 
-    def _post_unless_closed(self, event: Event) -> None:
+    def _post_unless_closed(self, event: e.Event) -> None:
         if not self._closed:
             self._post(event)
 
-    def _read_schedule(self, command: ReadMaintenance) -> None:
+    def _read_schedule(self, command: c.ReadMaintenance) -> None:
         """Post the master's maintenance schedule, or a failure if the master does not respond."""
         master = self._network.listener(*MASTER)
         if self._closed:
@@ -364,6 +342,6 @@ class SchedulerPort:
             and not master.paused
             and self._network.connected(self._endpoint, MASTER[0])
         ):
-            self._post(MaintenanceRead(machines=master.maintenance_schedule()))
+            self._post(e.MaintenanceRead(machines=master.maintenance_schedule()))
         else:
-            self._post(CommandFailed(command=command, reason="the master does not answer"))
+            self._post(e.CommandFailed(command=command, reason="the master does not answer"))

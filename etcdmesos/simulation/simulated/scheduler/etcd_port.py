@@ -12,30 +12,9 @@ from typing import Any
 from attrs import define, evolve, field
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.cluster.state.commands import (
-    AddLearner,
-    AllowWrites,
-    Defragment,
-    DisarmAlarm,
-    FindOutsiders,
-    HashMembers,
-    ListMembers,
-    MoveLeader,
-    ProbeMember,
-    ProbeProgress,
-    PromoteLearner,
-    RemoveMember,
-    StopWrites,
-)
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.defrag import Defragmented
-from etcdmesos.cluster.state.events import (
-    MemberDefragmented,
-    MemberProbed,
-    MembersListed,
-    OutsidersFound,
-    ProgressMade,
-    WritesStopped,
-)
 from etcdmesos.etcd.members import (
     FollowerProgress,
     FoundCluster,
@@ -54,7 +33,7 @@ from etcdmesos.simulation.simulated.scheduler.hashing import Hashing
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
-MEMBERSHIP_CHANGES = (AddLearner, PromoteLearner, RemoveMember)
+MEMBERSHIP_CHANGES = (c.AddLearner, c.PromoteLearner, c.RemoveMember)
 TOKEN = "token of a user"  # noqa: S105 (of a simulated one)
 DEFRAGMENT_SECONDS = 2.0
 RESPONSE_SECONDS = 0.001
@@ -90,19 +69,19 @@ class EtcdPort:
     """Returns how long the scheduler has to wait for the CPU now."""
     _long_timeout_client: EtcdClient = field(init=False)
     carries_out: tuple[type, ...] = (
-        ProbeMember,
-        ProbeProgress,
-        ListMembers,
-        AddLearner,
-        PromoteLearner,
-        RemoveMember,
-        MoveLeader,
-        FindOutsiders,
-        Defragment,
-        DisarmAlarm,
-        StopWrites,
-        AllowWrites,
-        HashMembers,
+        c.ProbeMember,
+        c.ProbeProgress,
+        c.ListMembers,
+        c.AddLearner,
+        c.PromoteLearner,
+        c.RemoveMember,
+        c.MoveLeader,
+        c.FindOutsiders,
+        c.Defragment,
+        c.DisarmAlarm,
+        c.StopWrites,
+        c.AllowWrites,
+        c.HashMembers,
     )
 
     def __attrs_post_init__(self) -> None:
@@ -112,24 +91,24 @@ class EtcdPort:
 
     def submit(self, command: Command, /) -> None:
         """Start the request.  Its result or failure is posted as one event."""
-        if isinstance(command, ProbeMember):
+        if isinstance(command, c.ProbeMember):
             self._probe(command)
-        elif isinstance(command, ProbeProgress):
+        elif isinstance(command, c.ProbeProgress):
             # A `patient` test write waits as long as etcd itself does, because writes are slow.
             timeout = REQUEST_SECONDS if command.patient else self._client.timeout
             evolve(self._client, timeout=timeout).prove_progress(
                 command.client_url,
                 self._result_callback(command, self._progress_event_factory(command)),
             )
-        elif isinstance(command, ListMembers):
+        elif isinstance(command, c.ListMembers):
             self._list_members(command)
-        elif isinstance(command, FindOutsiders):
+        elif isinstance(command, c.FindOutsiders):
             find_external_members(self._long_timeout_client, command, self._post)
-        elif isinstance(command, Defragment):
+        elif isinstance(command, c.Defragment):
             self._defragment(command)
-        elif isinstance(command, StopWrites):
+        elif isinstance(command, c.StopWrites):
             self._stop_writes(command)
-        elif isinstance(command, HashMembers):
+        elif isinstance(command, c.HashMembers):
             Hashing(evolve(self._client, timeout=command.seconds), command, self._post).start()
         else:
             self._send_change(command)
@@ -137,7 +116,7 @@ class EtcdPort:
     def close(self) -> None:
         """Do nothing: events that are posted after the exit are dropped."""
 
-    def _probe(self, command: ProbeMember) -> None:
+    def _probe(self, command: c.ProbeMember) -> None:
         """Ask for the member's status, with its fsync totals and response time if requested.
 
         The simulation reads those two directly from the process.
@@ -153,7 +132,7 @@ class EtcdPort:
             fsyncs = process.writer.fsyncs if process is not None and command.with_fsyncs else None
             measured = delay + own_wait if command.timed else None
             followers = _followers(process) if process and command.with_followers else None
-            return MemberProbed(
+            return e.MemberProbed(
                 member=command.member,
                 health=health,
                 followers=followers,
@@ -175,9 +154,9 @@ class EtcdPort:
             client = evolve(client, timeout=2 * client.timeout)
         client.status(command.client_url, answered)
 
-    def _list_members(self, command: ListMembers) -> None:
+    def _list_members(self, command: c.ListMembers) -> None:
         """List the members after a linearizable read, because etcd 3.4's list may be stale."""
-        post_result = self._result_callback(command, lambda listed: MembersListed(members=listed))
+        post_result = self._result_callback(command, lambda listed: e.MembersListed(members=listed))
 
         def on_read(answer: Any) -> None:
             if isinstance(answer, GatewayError) and not answer.lacks_access:
@@ -195,13 +174,13 @@ class EtcdPort:
 
         self._long_timeout_client.get(command.client_url, "\0", on_read)
 
-    def _defragment(self, command: Defragment) -> None:
+    def _defragment(self, command: c.Defragment) -> None:
         """Simulate a defragmentation that frees nothing: wait, then get the member's status."""
 
         def done(health: MemberHealth) -> Event:
             size = health.db_size
             sizes = Defragmented(member=command.member, before=size, after=size, quota=0)
-            return MemberDefragmented(sizes=sizes)
+            return e.MemberDefragmented(sizes=sizes)
 
         request_status = partial(
             self._long_timeout_client.status,
@@ -210,11 +189,11 @@ class EtcdPort:
         )
         self._client.network.clock.call_after(DEFRAGMENT_SECONDS, request_status)
 
-    def _stop_writes(self, command: StopWrites) -> None:
+    def _stop_writes(self, command: c.StopWrites) -> None:
         """Make the cluster read-only by raising an etcd alarm, then get the member's revision."""
         post_result = self._result_callback(
             command,
-            lambda health: WritesStopped(cluster_id=health.cluster_id, revision=health.revision),
+            lambda health: e.WritesStopped(cluster_id=health.cluster_id, revision=health.revision),
         )
 
         def on_alarm_raised(answer: Any) -> None:
@@ -226,25 +205,25 @@ class EtcdPort:
         alarm = Alarm(command.alarm.member_id, command.alarm.kind)
         self._long_timeout_client.arm(command.client_url, alarm, on_alarm_raised)
 
-    def _progress_event_factory(self, command: ProbeProgress) -> Callable[[Any], Event]:
+    def _progress_event_factory(self, command: c.ProbeProgress) -> Callable[[Any], Event]:
         """Return a function that builds the event for a successful probe of raft progress."""
         token = TOKEN if self._user else ""
-        return lambda _: ProgressMade(member=command.member, user_token=token)
+        return lambda _: e.ProgressMade(member=command.member, user_token=token)
 
     def _send_change(self, command: Command) -> None:
         """Send a membership change, a leadership transfer or an alarm's deactivation to etcd."""
         done = self._result_callback(command, lambda _: CommandDone(command=command))
-        if isinstance(command, AddLearner):
+        if isinstance(command, c.AddLearner):
             self._long_timeout_client.add_member(
                 command.client_url, (command.peer_url,), done, learner=True
             )
-        elif isinstance(command, PromoteLearner):
+        elif isinstance(command, c.PromoteLearner):
             self._long_timeout_client.promote(command.client_url, command.id, done)
-        elif isinstance(command, MoveLeader):
+        elif isinstance(command, c.MoveLeader):
             self._long_timeout_client.move_leader(command.client_url, command.id, done)
-        elif isinstance(command, RemoveMember):
+        elif isinstance(command, c.RemoveMember):
             self._long_timeout_client.remove_member(command.client_url, command.id, done)
-        elif isinstance(command, DisarmAlarm | AllowWrites):
+        elif isinstance(command, c.DisarmAlarm | c.AllowWrites):
             alarm = Alarm(command.alarm.member_id, command.alarm.kind)
             self._long_timeout_client.disarm(command.client_url, alarm, done)
         else:
@@ -257,7 +236,7 @@ class EtcdPort:
 
         A change that etcd may have applied despite the error is posted as CommandUnknown.
         """
-        is_change = isinstance(command, (*MEMBERSHIP_CHANGES, StopWrites, AllowWrites))
+        is_change = isinstance(command, (*MEMBERSHIP_CHANGES, c.StopWrites, c.AllowWrites))
 
         def post_result(answer: Any) -> None:
             if not isinstance(answer, GatewayError):
@@ -278,7 +257,7 @@ UNREACHABLE_URL = "http://nowhere:1"
 """An unreachable URL, which stands in for a member that has no client URL."""
 
 
-def find_external_members(client: EtcdClient, command: FindOutsiders, post: Post[Event]) -> None:
+def find_external_members(client: EtcdClient, command: c.FindOutsiders, post: Post[Event]) -> None:
     """Get the member list from the first URL that responds, then probe each listed member."""
 
     def try_urls(urls: Sequence[str]) -> None:
@@ -316,7 +295,7 @@ def _probe_listed_members(client: EtcdClient, listing: MemberList, post: Post[Ev
             if len(results) == len(listing.members):
                 members = tuple(results[member.id] for member in listing.members)
                 cluster = FoundCluster(cluster_id=listing.cluster_id, members=members)
-                post(OutsidersFound(cluster=cluster))
+                post(e.OutsidersFound(cluster=cluster))
 
         client.status(url or UNREACHABLE_URL, answered)
 
