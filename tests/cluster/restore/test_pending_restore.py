@@ -1,0 +1,106 @@
+"""A restore reads its source before it stops running members, and may be dropped meanwhile."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.record import Step
+from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
+from tests.cluster import backed_up
+from tests.cluster.setups import stage_after
+from tests.cluster.story_files import opening_directives
+
+REVISIONS_LOST = opening_directives("revisions_lost_and_restored", 1)
+DAMAGED = opening_directives("damaged_data_is_kept_without_a_backup", 1)
+"""The only member's task runs, but its database is damaged."""
+DAMAGED_AUTO = DAMAGED.replace("backups=yes", "backups=yes restore-policy=auto")
+
+
+def checks(stage):
+    return [command for command in stage.issued_commands if isinstance(command, c.CheckBackup)]
+
+
+def stops_members(stage):
+    stage.play("tick 1")
+    return stage.stored.deferred_restore is not None or any(
+        isinstance(command, c.Kill) for command in stage.issued_commands
+    )
+
+
+def test_a_backup_that_does_not_fit_the_quota_stops_no_member():
+    stage = stage_after(REVISIONS_LOST, "restore\ntick 0.1")
+    point = RestorePoint(
+        name=backed_up.name_at(600), revision=9, taken_at=0.0, size=1 << 40, sha256="ab"
+    )
+    stage.feed(e.BackupChecked(source=checks(stage)[-1].source, point=point))
+    assert not stops_members(stage)
+    assert stage.stored.restore is None
+    assert "quota" in stage.model.rollback.failure
+
+
+def test_a_failed_read_of_the_source_is_repeated_only_after_a_pause():
+    stage = stage_after(REVISIONS_LOST, "restore\ntick 0.1\noutcome failed check\ntick 0.5")
+    assert len(checks(stage)) == 1
+    stage.play("tick 30")
+    assert len(checks(stage)) == 2
+    assert not stops_members(stage)
+
+
+@pytest.mark.parametrize("story", [f"{DAMAGED}\nrestore", DAMAGED_AUTO], ids=["operator", "auto"])
+def test_a_restore_is_dropped_if_the_member_recovers_while_the_source_is_read(story):
+    stage = stage_after(story, "tick 1")
+    assert len(checks(stage)) == 1
+    stage.play("running etcd-1 healthy=true\netcd etcd-1 revision=9\ntick 2\nchecked 600")
+    assert not stops_members(stage)
+    assert stage.model.restore_view.pending is None
+
+
+def test_an_automatic_restore_reads_its_source_once_and_then_stops_the_member():
+    stage = stage_after(DAMAGED_AUTO, "tick 5")
+    assert len(checks(stage)) == 1
+    assert not stops_members(stage)
+    stage.play("checked 600")
+    assert stops_members(stage)
+
+
+def test_an_automatic_restore_is_dropped_if_the_policy_changes_while_the_source_is_read():
+    stage = stage_after(DAMAGED_AUTO, "tick 1")
+    settings = stage.model.settings
+    manual = evolve(settings, restore=evolve(settings.restore, automatic=False))
+    stage.model = evolve(stage.model, settings=manual)
+    stage.play("tick 1")
+    assert stage.model.restore_view.pending is None
+
+
+def test_an_automatic_restore_waits_if_an_unknown_task_appears_while_the_source_is_read():
+    """That task may have a newer copy than the backup."""
+    stage = stage_after(DAMAGED_AUTO, "tick 1\nrunning etcd-0 agent=z\nchecked 600\ntick 1")
+    assert stage.stored.deferred_restore is None
+
+
+def test_a_lost_cluster_saves_that_its_backup_is_damaged_and_keeps_its_member():
+    stage = stage_after(DAMAGED_AUTO, "tick 1\ndamaged 600\ntick 100")
+    assert not stops_members(stage)
+    assert stage.stored.restore.stage is RestoreStage.FAILED
+    assert len(checks(stage)) == 1
+    stage.play("restore\ntick 1\nchecked 900")
+    assert stops_members(stage)
+
+
+def test_a_restore_that_waits_for_its_members_to_stop_can_be_cancelled():
+    stage = stage_after(DAMAGED, "restore\ntick 0.1\nchecked 600\ntick 0.1")
+    assert stage.stored.deferred_restore
+    stage.play("cancel-restore\nkilled etcd-1\ntick 1")
+    assert (stage.stored.deferred_restore, stage.stored.restore) == (None, None)
+
+
+def test_a_cancelled_restore_does_not_bring_back_a_member_that_was_never_launched():
+    stage = stage_after("given healthy backups=yes\nresize 4\noffers d\ntick 10")
+    assert stage.stored.member("etcd-4").step is Step.ADDING
+    stage.play("etcd\nfailed etcd-1 etcd-2 etcd-3\nrestore\ntick 0.1")
+    assert stage.stored.restore
+    stage.play("cancel-restore")
+    assert [member.name for member in stage.stored.members] == ["etcd-1", "etcd-2", "etcd-3"]
