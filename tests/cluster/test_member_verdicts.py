@@ -19,7 +19,7 @@ from etcdmesos.cluster.queries.own_data import (
 )
 from etcdmesos.cluster.queries.quorum import may_be_quorum
 from etcdmesos.cluster.queries.quorum_loss import unreachable_majority
-from etcdmesos.cluster.queries.replication import is_dispensable
+from etcdmesos.cluster.queries.replication import is_dispensable, kept_until
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import (
     BY_DRAIN,
@@ -32,8 +32,10 @@ from etcdmesos.cluster.state.record import (
     Step,
 )
 from etcdmesos.etcd.members import Alarm
+from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.setups import ALL_SERVE, stage_after
+from tests.cluster.story_files import opening_directives
 
 TWO_SERVE = "etcd etcd-1 etcd-2\ntick 10"
 ONE_ANSWERS = "etcd etcd-1 leader=none progress=lost\ntick 10"
@@ -181,9 +183,13 @@ def test_members_may_be_a_quorum_if_they_are_one_on_either_side_of_a_pending_rem
     assert not may_be_quorum(make.record(*members), {"etcd-1", "etcd-2"})
 
 
-@pytest.mark.parametrize(("state", "has_ended"), [("failed", True), ("gone_by_operator", False)])
+@pytest.mark.parametrize(
+    ("state", "has_ended"), [(TaskState.FAILED, True), (TaskState.GONE_BY_OPERATOR, False)]
+)
 def test_the_masters_word_does_not_prove_that_the_leader_has_exited(state, has_ended):
-    model = healthy_then(f"etcd etcd-2 etcd-3 leader=etcd-1\ntick 10\n{state} etcd-1").model
+    model = healthy_then().model
+    status = make.status("etcd-1-1", state, confirmed=True)
+    model = evolve(model, tasks={**model.tasks, status.task_id: status})
     assert leader_ended(model, "id-1") == has_ended
 
 
@@ -193,6 +199,7 @@ def test_the_masters_word_does_not_prove_that_the_leader_has_exited(state, has_e
         ("error etcd-2-2", True),
         ("failed etcd-2-2 source=SOURCE_EXECUTOR", True),
         ("failed etcd-2-2 source=SOURCE_AGENT", False),
+        ('failed etcd-2-2 source=SOURCE_EXECUTOR ended="for good"', False),
     ],
 )
 def test_a_reseed_waits_while_an_offered_agent_refuses_to_restart_a_member(failure, waits):
@@ -245,3 +252,43 @@ def test_data_is_not_compared_without_a_quorum_or_while_the_cluster_is_replaced(
     assert not comparable_voters(evolve(stage.model, phase="restoring"), stage.now)
     stage.play("etcd etcd-1\ntick 10")
     assert not comparable_voters(stage.model, stage.now)
+
+
+def test_declare_dead_checks_every_member_that_it_names():
+    stage = healthy_then("unreachable etcd-3", TWO_SERVE)
+    assert "answer refused" in stage.play("declare-dead etcd-3 etcd-2")
+    assert "answer accepted" in stage.play("declare-dead etcd-3")
+
+
+def test_an_unreachable_task_that_searches_for_data_can_be_declared_dead():
+    stage = stage_after(opening_directives("declare_dead_during_a_search", 1))
+    stage.play("start\nrecord stored\nsubscribed fw-1\ntick 10\ndeclare-dead etcd-1")
+    assert stage.stored.member("etcd-1").tasks[-1].final_state
+
+
+@pytest.mark.parametrize(
+    ("story", "answer"),
+    [
+        ("given healthy size=1", "answer refused"),
+        ('given healthy size=1\netcd\nfailed etcd-1 ended="for good"', "has no usable data"),
+        (
+            "given healthy size=1\netcd\nrunning etcd-1 healthy=false sandbox=/a\ntick 10",
+            "etcd-1 is down",
+        ),
+    ],
+)
+def test_the_only_member_is_restarted_only_if_it_is_down_with_its_data(story, answer):
+    assert answer in stage_after(story).play("restart etcd-1")
+
+
+def test_a_members_progress_does_not_delay_its_replacement_once_it_has_exited():
+    stage = healthy_then("etcd etcd-1 etcd-2 replicated=etcd-3\ntick 10")
+    assert kept_until(stage.model, stage.model.record.member("etcd-3"), stage.now) > stage.now
+    stage.play("failed etcd-3")
+    assert kept_until(stage.model, stage.model.record.member("etcd-3"), stage.now) < stage.now
+
+
+def test_a_report_from_an_earlier_reseed_does_not_void_a_members_probe():
+    stage = healthy_then(ONE_ANSWERS, "tick 10\nunreachable etcd-2 etcd-3\nreseed")
+    stage.play(f"report etcd-1 held generation=1\n{ALL_SERVE}\nprobed etcd-1")
+    assert "etcd-1" in assess(stage.model, stage.now).agreeing

@@ -8,7 +8,9 @@ from attrs import evolve
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP, revision_bump
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.record import DoubtfulVolume
 from etcdmesos.etcd.hashes import Comparison
+from etcdmesos.mesos.resources import Resource, as_volume
 from etcdmesos.protocol.member_spec import STOP_EARLIER_TASK
 from etcdmesos.protocol.orders import CopyReport, encode
 from etcdmesos.protocol.seed_note import ReplacedData, SeedNote
@@ -37,6 +39,10 @@ def chosen_cluster(stage):
     return stage.stored.cluster_id
 
 
+def deliver_master_state(stage, state):
+    stage.feed(e.MasterStateRead(state=state, subscription=stage.model.mesos.subscription_number))
+
+
 def backup(age=600, origin=backed_up.ORIGIN, **changes):
     return evolve(backed_up.manifest(backed_up.name_at(age, origin), age), **changes)
 
@@ -52,6 +58,7 @@ def test_a_backup_of_a_later_cluster_stops_the_rebuild(serving, cluster_id, chos
     stage = rebuilding(serving, "backups=yes")
     stage.play(ALL_COPIES_READ)
     assert chosen_cluster(stage) == ""
+    assert stage.model.under_way(c.ReadCatalogue)
     list_backups(stage, backup(cluster_id=cluster_id, generation=2, revision=900))
     assert chosen_cluster(stage) == chosen
     assert ("copies_outdated" in stage.play("tick 40")) == (not chosen)
@@ -85,6 +92,13 @@ def test_disks_are_not_used_after_another_framework_has_restored_their_cluster(
     list_backups(stage, *[backup(300, revision=20)] * has_continued, successor, source)
     stage.play(ALL_COPIES_READ)
     assert chosen_cluster(stage) == chosen
+
+
+def test_a_quorum_is_chosen_beside_its_backups_although_no_copy_can_be_read():
+    stage = rebuilding(QUORUM, "backups=yes")
+    list_backups(stage, backup())
+    stage.play("tick 30")
+    assert chosen_cluster(stage) == "c1"
 
 
 def test_a_seed_with_a_second_member_is_never_taken_for_abandoned():
@@ -143,10 +157,7 @@ def test_a_quorum_that_lacks_the_task_of_the_latest_generation_is_not_chosen():
     *old_tasks, task = framework.tasks
     labels = {**task.labels, "etcd-mesos/generation": "2", "etcd-mesos/token": "c-fw-1-2"}
     framework = evolve(framework, tasks=(*old_tasks, evolve(task, labels=labels)))
-    subscription = stage.model.mesos.subscription_number
-    stage.feed(
-        e.MasterStateRead(state=evolve(state, frameworks=(framework,)), subscription=subscription)
-    )
+    deliver_master_state(stage, evolve(state, frameworks=(framework,)))
     stage.play(f"""\
         by-hand remove etcd-3
         etcd {QUORUM}
@@ -301,6 +312,12 @@ def test_a_failed_reader_does_not_prove_that_the_members_own_task_has_exited(rea
     assert [task.id for task in stage.stored.member("etcd-3").tasks] == task_ids
 
 
+def test_consent_to_omit_a_copy_is_not_asked_for_while_one_reader_is_still_unreported():
+    stage = rebuilding(NO_QUORUM, "reseed_policy='\"proven\"'")
+    stage.play(f"copy etcd-1 {ALL}\nunreachable etcd-3\noffers c:id=c2")
+    assert "reading_copies(members=etcd-2+etcd-3)" in stage.play("tick 35")
+
+
 def test_the_data_of_an_unlisted_member_is_kept_although_its_reader_has_failed():
     stage = with_a_reader_beside_an_unreachable_task()
     stage.play(f"failed etcd-3-2\nby-hand remove etcd-3\netcd {QUORUM}\ncopies\ntick 35")
@@ -372,3 +389,50 @@ def test_a_former_member_is_filed_under_the_cluster_that_its_executor_reports():
     stage = stage_after(opening_directives("leftover_after_a_partition", 2))
     stage.play("report etcd-2 held commit=47 snapshot=47 cluster_id=c7")
     assert stage.stored.leftover("etcd-2").cluster_id == "c7"
+
+
+def test_an_unlisted_members_volume_is_kept_although_its_task_exited_long_ago():
+    flags = "role=etcd volume=512"
+    stage = stage_after(f"given healthy {flags}\nby-hand remove etcd-3\netcd {QUORUM}")
+    disk = Resource(name="disk", amount=512, tags={"role": "etcd"})
+    volume = as_volume(disk, stage.stored.claim_of("etcd-3"), "")
+    stage.play(f"wiped\nstart run_mode=rebuild {flags}\nrecord none")
+    stage.play("state fw-1=etcd-1-1,etcd-2-1,-etcd-3-1")
+    agent = evolve(make.offer("c"), resources=(volume,))
+    state = evolve(stage.model.mesos.master_state, idle_volumes=(agent,))
+    stage.play("subscribed fw-1")
+    deliver_master_state(stage, state)
+    stage.play("running etcd-1 etcd-2 reconciled\ncopies\ntick 35")
+    assert stage.stored.cluster_id == "c1"
+    assert stage.stored.leftover("etcd-3")
+
+
+def test_a_rebuild_keeps_the_doubt_about_a_volume():
+    """The old record is outdated, but still readable."""
+    stage = stage_after("given healthy")
+    doubtful = DoubtfulVolume(member="etcd-3", hostname="host-c", disk="/mnt/1")
+    stage.stored = evolve(stage.stored, doubtful_volumes=(doubtful,))
+    stage.play("start run_mode=rebuild\nrecord stored\nsubscribed fw-1\nrunning etcd-9\ntick 2")
+    stage.play(STATE)
+    assert stage.stored.generation > 1
+    assert stage.stored.doubtful_volume("etcd-3") == doubtful
+    assert stage.stored.doubtful_volume("etcd-2") is None
+
+
+# Advice while no copy has been read
+
+
+@pytest.mark.parametrize(
+    ("flags", "story", "advises_uninstall"),
+    [
+        ("", "", True),
+        ("", f"{STATE} outstanding=1", False),
+        ("backups=yes", "", False),
+        ("backups=yes", "catalogue 600", False),
+    ],
+)
+def test_giving_up_is_not_advised_while_an_agent_or_a_backup_may_have_the_data(
+    flags, story, advises_uninstall
+):
+    stage = rebuilding(NO_QUORUM, f"reseed_timeout=10 {flags}")
+    assert ("cluster=c" in stage.play(f"tick 11\n{story}".strip())) == advises_uninstall

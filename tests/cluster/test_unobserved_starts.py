@@ -54,6 +54,7 @@ def first_may_have_served(model):
     ("status", "own_launch", "inherited_launch"),
     [
         (UNREACHABLE, True, True),
+        ({**GONE, "uuid": "u"}, False, True),
         (GONE, True, True),
         (MARKED_GONE, False, True),
         (FAILED_ON_AGENT, False, True),
@@ -165,3 +166,10 @@ def test_a_member_that_only_the_master_reports_as_running_gets_its_sandbox_saved
     stage = stage_after("given launched\nstart\nrecord stored\nsubscribed fw-1")
     stage.play("running etcd-1 reconciled")
     assert stage.stored.member("etcd-1").sandbox
+
+
+def test_the_member_of_a_restore_is_not_restarted_on_what_it_left():
+    model = bootstrap(EXECUTOR_DIED, served=True)
+    restore = stage_after("given connected backups=yes restore-from=latest").stored.restore
+    model = evolve(model, record=evolve(model.record, restore=restore))
+    assert not exited_before_start_was_saved(model, model.record.members[0])

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.room import lost_members_without_volume
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
-from tests.cluster import backed_up
+from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
+from tests.cluster import backed_up, make
 from tests.cluster.setups import stage_after
 from tests.cluster.story_files import opening_directives
 
@@ -41,8 +43,11 @@ def test_a_backup_that_does_not_fit_the_quota_stops_no_member():
     assert "quota" in stage.model.rollback.failure
 
 
-def test_a_failed_read_of_the_source_is_repeated_only_after_a_pause():
-    stage = stage_after(REVISIONS_LOST, "restore\ntick 0.1\noutcome failed check\ntick 0.5")
+@pytest.mark.parametrize(
+    "story", [f"{REVISIONS_LOST}\nrestore", DAMAGED_AUTO], ids=["operator", "auto"]
+)
+def test_a_failed_read_of_the_source_is_repeated_only_after_a_pause(story):
+    stage = stage_after(story, "tick 0.1\noutcome failed check\ntick 0.5")
     assert len(checks(stage)) == 1
     stage.play("tick 30")
     assert len(checks(stage)) == 2
@@ -104,3 +109,30 @@ def test_a_cancelled_restore_does_not_bring_back_a_member_that_was_never_launche
     assert stage.stored.restore
     stage.play("cancel-restore")
     assert [member.name for member in stage.stored.members] == ["etcd-1", "etcd-2", "etcd-3"]
+
+
+def test_a_lost_member_counts_as_without_a_volume_only_while_its_reservation_lacks_it():
+    """Otherwise a restore would not give way to the data in that volume."""
+    stage = stage_after("given healthy backups=yes role=etcd volume=512")
+    stage.play('etcd\nfailed etcd-1 etcd-2 etcd-3 ended="for good"\nrestore')
+    model, claim = stage.model, stage.stored.claim_of("etcd-1")
+    (disk,) = as_reserved([Resource(name="disk", amount=512, tags={})], claim, "etcd", "")
+    reservation = evolve(make.offer("a"), resources=(disk,))
+    assert not lost_members_without_volume(model, [make.offer("a")])
+    names = lost_members_without_volume(model, [reservation])
+    assert names == {"etcd-1"}
+    model = evolve(model, offer_search=evolve(model.offer_search, missing_volumes=names))
+    assert lost_members_without_volume(model, []) == names
+    volume = evolve(reservation, resources=(as_volume(disk, claim, ""),))
+    assert not lost_members_without_volume(model, [volume])
+
+
+def test_an_automatic_restore_gives_way_to_a_member_that_an_offer_can_restart():
+    """The member's data was missing, but its agent may have mounted the disk since."""
+    stage = stage_after(
+        "given healthy size=1 backups=yes restore-policy=auto role=etcd volume=512",
+        "running etcd-1 sandbox=/a\netcd\nfailed etcd-1\ncatalogue 600\ntick 300",
+    )
+    assert stage.stored.restore
+    stage.play("offers a:volume=etcd-1\ntick 1")
+    assert stage.stored.restore is None
