@@ -7,9 +7,11 @@ from attrs import evolve
 
 from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.corruption.schedule import comparable_voters
+from etcdmesos.cluster.queries.addresses import has_new_address
 from etcdmesos.cluster.queries.agreement import all_voters_agree, members_disagree
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import assumed_unreachable, leader_ended
 from etcdmesos.cluster.queries.own_data import (
     CRASH_REPORT_SECONDS,
@@ -292,3 +294,23 @@ def test_a_report_from_an_earlier_reseed_does_not_void_a_members_probe():
     stage = healthy_then(ONE_ANSWERS, "tick 10\nunreachable etcd-2 etcd-3\nreseed")
     stage.play(f"report etcd-1 held generation=1\n{ALL_SERVE}\nprobed etcd-1")
     assert "etcd-1" in assess(stage.model, stage.now).agreeing
+
+
+@pytest.mark.parametrize("reason", ["", BY_OPERATOR])
+def test_a_joining_learner_is_timed_like_a_voter_only_if_it_is_to_be_replaced(reason):
+    stage = healthy_then(TWO_SERVE)
+    member = evolve(
+        stage.model.record.member("etcd-3"),
+        step=Step.JOINING,
+        role=Role.LEARNER,
+        replace_reason=reason,
+    )
+    assert bool(reason_to_replace(stage.model, member, stage.now + 100)) == bool(reason)
+
+
+@pytest.mark.parametrize(("config", "has_moved"), [({}, True), ({READS_ONLY_KEY: "true"}, False)])
+def test_a_task_that_only_reads_the_data_gives_its_member_no_new_address(config, has_moved):
+    model = healthy_then().model
+    member = model.record.member("etcd-3")
+    task = evolve(member.tasks[-1], new_ports=(1, 2), launch_config=config)
+    assert has_new_address(model, evolve(member, tasks=(task,))) == has_moved

@@ -407,6 +407,15 @@ def test_an_unlisted_members_volume_is_kept_although_its_task_exited_long_ago():
     assert stage.stored.leftover("etcd-3")
 
 
+def test_a_rebuild_does_not_rely_on_reports_from_before_it_began():
+    """They were requested without the seeds' notes."""
+    stage = stage_after("given healthy\nstart run_mode=rebuild\nrecord stored")
+    stage.play(f"subscribed fw-1\n{STATE}\nrunning etcd-1 etcd-2 etcd-3 reconciled\ntick 1")
+    stage.play(f"{ALL_COPIES_READ}\netcd\nrunning etcd-9\ntick 2\n{STATE}\ntick 2\n{STATE}")
+    assert stage.stored.generation > 1
+    assert chosen_cluster(stage) == ""
+
+
 def test_a_rebuild_keeps_the_doubt_about_a_volume():
     """The old record is outdated, but still readable."""
     stage = stage_after("given healthy")

@@ -104,3 +104,13 @@ def test_a_member_is_replaced_for_a_setting_that_a_restart_cannot_apply(change, 
     model = stage_after("given healthy").model
     member = model.record.member("etcd-1")
     assert needs_replacement(model, member, {**member.launch_config, **change}) == expected
+
+
+def test_a_member_is_replaced_if_its_volume_belongs_to_another_role():
+    model = stage_after("given healthy role=etcd volume=512").model
+    member = model.record.member("etcd-1")
+    assert not needs_replacement(model, member, member.launch_config)
+    settings = evolve(
+        model.settings, role="new", volumes=evolve(model.settings.volumes, role="new")
+    )
+    assert needs_replacement(evolve(model, settings=settings), member, member.launch_config)
