@@ -304,6 +304,7 @@ def test_a_former_member_whose_agent_has_a_new_id_is_stopped_by_the_task_that_ke
     [
         ("failed etcd-3-2", ["etcd-3-1", "etcd-3-2"]),
         ("starting etcd-3-2", ["etcd-3-2"]),
+        ("failed etcd-3-2\nstate fw-1=etcd-1-1,etcd-2-1,-etcd-3-1,-etcd-3-2", ["etcd-3-2"]),
     ],
 )
 def test_a_failed_reader_does_not_prove_that_the_members_own_task_has_exited(reader, task_ids):
