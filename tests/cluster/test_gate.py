@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import runpy
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -13,12 +14,13 @@ from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety import acts, gate
-from etcdmesos.cluster.state.commands import DeleteBackup, Kill
+from etcdmesos.cluster.state.commands import DeleteBackup, Kill, Launch
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.etcd.raft_log import LogPosition
+from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.statemachine.step import Step, TimerFired
 from tests.cluster import backed_up, make
 from tests.cluster.setups import HELD_SURVIVOR, stage_after
@@ -237,3 +239,33 @@ def test_the_unverified_seed_of_a_restore_stays_after_a_single_write(writes, dis
     stage.play(f"copy etcd-4 cluster_id=c2 generation=2 revision={revision}")
     act = acts.DiscardSeed(stage.model.record.member("etcd-4"), 0.0)
     assert gate.allows(stage.model, act, stage.now) is discarded
+
+
+def test_the_invariants_notice_more_members_than_the_cluster_size() -> None:
+    model = stage_after("given healthy").model
+    members = (*model.record.members, make.member(4, "d"))
+    after = evolve(model, record=evolve(model.record, members=members, next_member=5))
+    with pytest.raises(InvariantBroken, match="exceed the cluster size"):
+        check_invariants(model, Step(model=after))
+    check_invariants(evolve(model, store=evolve(model.store, rebuilding=True)), Step(model=after))
+
+
+@pytest.mark.parametrize(
+    ("starts_etcd", "was_launched", "allowed"),
+    [(False, False, True), (True, False, False), (False, True, False)],
+)
+def test_the_invariants_allow_a_former_member_only_a_new_task_that_starts_no_etcd(
+    starts_etcd: bool, was_launched: bool, allowed: bool
+) -> None:
+    stage = stage_after("given healthy")
+    launch = next(command for command in stage.issued_commands if isinstance(command, Launch))
+    spec = evolve(
+        MemberSpec.from_json(launch.tasks[0].data), data_from="/1", restores=not starts_etcd
+    )
+    launch = evolve(launch, tasks=(evolve(launch.tasks[0], id="etcd-9-1", data=spec.to_json()),))
+    leftover = evolve(expired_leftover(stage), member=make.member(9, "z"))
+    after = evolve(stage.model, record=stage.model.record.with_leftovers(leftover))
+    step = Step(model=after, save=after.record, commands=(launch,))
+    refusal = pytest.raises(InvariantBroken, match="is not a member")
+    with nullcontext() if allowed else refusal:
+        check_invariants(after if was_launched else stage.model, step)

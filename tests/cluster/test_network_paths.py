@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.cluster.safety.budget import disruption_blocker
 from etcdmesos.cluster.state.commands import AddLearner
 from etcdmesos.cluster.status.why import why
 from tests.cluster.stage import Stage
+from tests.cluster.story_files import opening_directives
 
 PATH_BROKEN = "{} works with its peers, but the scheduler cannot reach it at {}"
 ETCD_3_REFUSES = "http://10.0.0.99:31001 (connection refused)"
@@ -179,3 +182,109 @@ def test_an_addition_that_etcd_refuses_beside_an_unreachable_voter_is_not_repeat
         tick 5
         offers d
         tick 12""")
+
+
+@pytest.mark.parametrize(
+    ("report", "evidence"), [("", "replicated=etcd-3"), ("healthy=true", "")], ids=["task", "peers"]
+)
+def test_a_silent_first_member_counts_as_hidden_only_if_its_task_and_its_peers_say_so(
+    report: str, evidence: str
+) -> None:
+    """Either its executor has not seen etcd-3 serve, or the leader does not replicate to it."""
+    stage = Stage()
+    stage.play("given started join_limit=10 member_timeout=20")
+    stage.play(f"running etcd-1 etcd-2 healthy=true\nrunning etcd-3 {report}")
+    assert "(leaving)" not in stage.play(f"etcd etcd-1 etcd-2 {evidence}\ntick 45")
+
+
+def test_an_unreachable_first_leader_is_not_restarted_if_its_data_could_not_be_found() -> None:
+    """No executor has reported where its member's data is."""
+    stage = Stage()
+    stage.play("given started join_limit=10 member_timeout=20")
+    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true")
+    output = stage.play("etcd etcd-1 etcd-2 replicated=etcd-3 leader=etcd-3\ntick 45")
+    assert "to restart" not in output
+
+
+def test_a_first_member_is_not_replaced_before_its_timeout() -> None:
+    stage = Stage()
+    stage.play("given started join_limit=10 member_timeout=40")
+    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true sandbox=/1")
+    assert "(leaving)" not in stage.play("etcd etcd-1 etcd-2 replicated=etcd-3\ntick 35")
+    assert "(leaving)" in stage.play("tick 20")
+
+
+def test_a_voter_that_has_answered_before_is_not_replaced_for_a_broken_path() -> None:
+    stage = Stage()
+    stage.play("given healthy member_timeout=20\nrunning etcd-3 healthy=true")
+    assert "(leaving)" not in stage.play("etcd etcd-1 etcd-2 replicated=etcd-3\ntick 45")
+
+
+@pytest.mark.parametrize(
+    ("evidence", "member", "corrupt", "allowed"),
+    [
+        ("replicated=etcd-4", "etcd-4", False, True),
+        ("replicated=etcd-4", "etcd-4", True, False),
+        ("replicated=etcd-4", "etcd-2", False, False),
+        ("", "etcd-4", False, False),
+    ],
+)
+def test_beside_a_silent_voter_only_that_one_may_stop_and_only_if_it_works_unseen(
+    evidence: str, member: str, corrupt: bool, allowed: bool
+) -> None:
+    stage = Stage()
+    stage.play(f"given healthy size=5\netcd etcd-1 etcd-2 etcd-3 etcd-5 {evidence}\ntick 10")
+    record = stage.model.record
+    record = record.with_member(evolve(record.member("etcd-4"), corrupt=corrupt))
+    blocker = disruption_blocker(evolve(stage.model, record=record), stage.now, member)
+    assert (blocker is None) is allowed
+
+
+def test_no_member_is_added_beside_a_hidden_voter_that_has_just_exited() -> None:
+    """The leader's last report still shows that etcd-4 works."""
+    stage = Stage()
+    stage.play("given healthy size=5\nrunning etcd-4 sandbox=/4")
+    stage.play("etcd etcd-1 etcd-2 etcd-3 replicated=etcd-4")
+    stage.play("failed etcd-5\noutcome done remove etcd-5\ntick 20")
+    assert "add learner" not in stage.play("failed etcd-4\noffers f")
+
+
+def test_no_member_is_added_beside_a_hidden_voter_while_writes_fail() -> None:
+    stage = Stage()
+    stage.play("given healthy size=5\netcd etcd-1 etcd-2 etcd-3 replicated=etcd-4")
+    stage.play("failed etcd-5\noutcome done remove etcd-5\ntick 20")
+    stage.play("etcd etcd-1 etcd-2 etcd-3 replicated=etcd-4 progress=lost\ntick 12")
+    assert "decline f-1" in stage.play("offers f")
+
+
+def test_an_external_member_is_added_only_when_every_voter_serves() -> None:
+    stage = Stage()
+    stage.play("given healthy\netcd etcd-1 etcd-2\ntick 10")
+    assert "add learner" not in stage.play("move-out x=http://x:2380\ntick 3")
+    assert "add learner x" in stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5")
+
+
+@pytest.mark.parametrize(
+    "event", ["etcd etcd-1 etcd-2 leader=none\ntick 2", "asleep 30", "tick 30"]
+)
+def test_an_unreported_task_stays_unreachable_while_a_quorum_may_serve(event: str) -> None:
+    """An election or a stalled scheduler does not make the scheduler wait for the master again."""
+    stage = Stage()
+    stage.play(opening_directives("unreported_without_quorum", 1))
+    assert "-> recovering" not in stage.play(event)
+
+
+def test_a_member_that_never_served_can_be_declared_dead_if_the_master_stays_silent() -> None:
+    stage = Stage()
+    stage.play("given started\nstart\nrecord stored\nsubscribed fw-1\netcd\ntick 70")
+    assert "answer accepted" in stage.play("declare-dead etcd-1")
+
+
+def test_a_member_that_has_outlived_its_agent_is_replaced_after_its_restart_has_failed() -> None:
+    """All members were silent, so etcd-2 was restarted on its new agent, where etcd still ran."""
+    stage = Stage()
+    stage.play("given healthy\nrunning etcd-1 etcd-2 etcd-3 sandbox=/1\netcd")
+    stage.play("lost etcd-1 etcd-2 etcd-3\ntick 10\noffers b:id=b2\ntick 12")
+    assert "old_tasks_hold_data" in stage.play("failed etcd-2-2")
+    output = stage.play("etcd etcd-1 etcd-2 etcd-3\ntick 5\noffers b:id=b2")
+    assert "member_unmanaged(member=etcd-2" in output

@@ -355,3 +355,18 @@ def test_a_restore_frees_disk_space_by_releasing_only_empty_volumes() -> None:
         ("etcd-2", 0),
     ]
     assert [member.name for member in record.lost_members if member.volume_size] == ["etcd-3"]
+
+
+def test_a_volume_that_is_missing_from_an_offer_is_remembered_outside_an_uninstall() -> None:
+    """Another framework of the role may hold the offer that has it."""
+    retired = with_retired_volumes(record_with_members(1, 3), 2)
+    offers = {"b-1": HeldOffer(offer=make.offer("b-1", "b"), since=0.0)}
+    model = subscribed_model(retired, offers=offers)
+    after = plan_volumes(Context(model=model, event=TimerFired(), now=DAY))
+    assert after.model.record.former_volumes == retired.former_volumes
+
+
+def test_an_uninstall_waits_for_the_volume_of_a_task_that_is_still_being_killed() -> None:
+    stage = cluster_with_volumes()
+    stage.play(f"operator uninstall\ntick {MISSING_VOLUME_TIMEOUT_SECONDS + 5:g}\noffers b")
+    assert "etcd-2" in [volume.member for volume in stage.model.record.former_volumes]

@@ -1,4 +1,4 @@
-"""Records and models of a cluster whose members have persistent volumes."""
+"""Records, models and disks of a cluster whose members have persistent volumes."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.state.model import MesosLink, Model, StoreLink
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.mesos.resources import Resource
 from tests.cluster import make
 
 MEMBERS = [
@@ -24,3 +25,10 @@ def subscribed_model(record: Record, **changes: object) -> Model:
     model = make.CONTROLLER.start(make.settings())
     links = {"store": StoreLink(loaded=True), "mesos": MesosLink(subscribed=True)}
     return evolve(model, record=record, **{**links, **changes})
+
+
+def separate_disk(kind: str, root: str, size: float = 512.0, **disk_info: object) -> Resource:
+    """Return an unreserved disk of the `kind` "path" or "mount", in the folder `root`."""
+    source = {"type": kind.upper(), kind: {"root": root}}
+    tags = {**make.UNRESERVED_TAGS, "disk": {"source": source, **disk_info}}
+    return Resource(name="disk", amount=size, tags=tags)

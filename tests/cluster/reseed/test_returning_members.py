@@ -1,0 +1,120 @@
+"""What a reseed does about members that return, and about those of a cluster that was replaced."""
+
+from __future__ import annotations
+
+import pytest
+from attrs import evolve
+
+from etcdmesos.cluster.invariants.step import check_invariants
+from etcdmesos.cluster.queries.recovery_attempt import command_fields
+from etcdmesos.cluster.queries.seed_notes import reported_cluster_ids
+from etcdmesos.cluster.safety import acts, gate
+from etcdmesos.cluster.tasks.messages import executor_message
+from etcdmesos.errors import InvariantBroken
+from etcdmesos.protocol.orders import Release
+from etcdmesos.statemachine.step import Step
+from tests.cluster.setups import stage_after
+from tests.cluster.stage import Stage
+from tests.cluster.story_files import opening_directives
+
+SURVIVOR_IS_HELD = "report etcd-1 held commit=10 snapshot=10\ntick 0.1"
+
+
+def reseed_without_two_members() -> Stage:
+    """Return a reseed that waits for etcd-1 to stop, while etcd-2 and etcd-3 are unreachable."""
+    return stage_after(opening_directives("reseed_waits_for_a_returned_agent", 1))
+
+
+def test_a_member_that_returns_without_data_does_not_end_the_reseed() -> None:
+    """The location of the data of etcd-3 was never reported."""
+    assert "seed etcd-1-1" in reseed_without_two_members().play(
+        f"failed etcd-3\n{SURVIVOR_IS_HELD}"
+    )
+
+
+def test_a_corrupt_member_that_returns_does_not_count_towards_an_intact_majority() -> None:
+    stage = reseed_without_two_members()
+    record = stage.model.record
+    corrupt = evolve(record.member("etcd-2"), corrupt=True)
+    stage.model = evolve(stage.model, record=record.with_member(corrupt))
+    assert "a majority has its data" not in stage.play(f"failed etcd-2\n{SURVIVOR_IS_HELD}")
+
+
+def test_a_member_that_had_its_time_to_restart_does_not_end_the_reseed() -> None:
+    """The task of etcd-2 has failed before the reseed, and its agent has made no offer since."""
+    stage = stage_after("""\
+        given healthy reseed_timeout=20
+        running etcd-2 sandbox=/b
+        etcd etcd-1 leader=none progress=lost
+        failed etcd-2 etcd-3
+        tick 30
+        report etcd-1 unheld snapshot=10
+        tick 0.01""")
+    assert "seed etcd-1-1" in stage.play(SURVIVOR_IS_HELD)
+
+
+def after_takeover_with_members_declared_dead() -> Stage:
+    """Return a cluster that lacks a quorum, 5 s after its new scheduler has subscribed."""
+    stage = stage_after("""\
+        given healthy
+        running etcd-1 etcd-2 etcd-3 sandbox=/1
+        etcd etcd-3 leader=none
+        pause
+        lost etcd-1 etcd-2
+        tick 12
+        declare-dead etcd-1 etcd-2
+        start
+        record stored
+        subscribed fw-1
+        running etcd-3 reconciled
+        resume""")
+    assert "data_may_turn_up" in stage.play("tick 5")
+    return stage
+
+
+def test_a_new_scheduler_restarts_members_that_were_declared_dead_if_their_agents_offer() -> None:
+    output = after_takeover_with_members_declared_dead().play("offers a b\nstate\ntick 12")
+    assert "launch etcd-1-2" in output
+    assert "reseeding" not in output
+
+
+def test_a_new_scheduler_waits_only_briefly_for_members_that_were_declared_dead() -> None:
+    assert "-> reseeding" in after_takeover_with_members_declared_dead().play("tick 6")
+
+
+def test_an_abandoned_reseed_lets_its_members_run_again() -> None:
+    stage = stage_after(opening_directives("reseed_waits_for_a_returned_agent", 2))
+    assert not gate.allows(stage.model, acts.HoldMember(stage.model.record.members[0]), stage.now)
+
+
+def recalled_member() -> Stage:
+    """Return an operator's reseed from etcd-2, which belonged to a cluster that was replaced."""
+    story = opening_directives("former_members_need_consent", 3)
+    return stage_after(story.replace("given launched", "given launched auto_reseed=false"))
+
+
+def test_an_abandoned_reseed_keeps_the_member_of_a_replaced_cluster_stopped() -> None:
+    stage = recalled_member()
+    stage.play("report etcd-2 held commit=10\ntick 1")
+    output = stage.play("report etcd-2 held commit=10 failed=measure reason=full\ntick 5")
+    assert "reseed_abandoned" in output
+    assert "hold etcd-2-1" in output
+    assert " release " not in output
+    model, (member,) = stage.model, stage.model.record.members
+    release = Release(**command_fields(model, member), in_force=model.record.generation)
+    with pytest.raises(InvariantBroken, match="held and released"):
+        check_invariants(model, Step(model=model, commands=(executor_message(member, release),)))
+
+
+def test_the_member_of_a_replaced_cluster_restarts_on_any_free_ports() -> None:
+    output = recalled_member().play("failed etcd-2\ntick 1\noffers b:ports=32000-32999\ntick 12")
+    assert "launch etcd-2-2@b:32000+32001" in output
+
+
+def test_the_reports_of_an_abandoned_seed_no_longer_say_whose_data_its_member_has() -> None:
+    """Its executor is told to go back to the old data, and may or may not have done so."""
+    stage = stage_after(opening_directives("seed_with_writes_stays", 2))
+    seed = stage.model.record.member("etcd-3")
+    assert "c2" in reported_cluster_ids(stage.model, seed)
+    stage.play("reseed\ntick 0.01")
+    assert not reported_cluster_ids(stage.model, seed)
