@@ -185,16 +185,20 @@ def test_an_addition_that_etcd_refuses_beside_an_unreachable_voter_is_not_repeat
 
 
 @pytest.mark.parametrize(
-    ("report", "evidence"), [("", "replicated=etcd-3"), ("healthy=true", "")], ids=["task", "peers"]
+    ("report", "evidence"),
+    [("healthy=false", "leader=etcd-3"), ("healthy=true", "")],
+    ids=["task", "peers"],
 )
 def test_a_silent_first_member_counts_as_hidden_only_if_its_task_and_its_peers_say_so(
     report: str, evidence: str
 ) -> None:
-    """Either its executor has not seen etcd-3 serve, or the leader does not replicate to it."""
+    """Either the executor of etcd-3 stops seeing it serve, or no peer shows that it works."""
     stage = Stage()
     stage.play("given started join_limit=10 member_timeout=20")
-    stage.play(f"running etcd-1 etcd-2 healthy=true\nrunning etcd-3 {report}")
-    assert "(leaving)" not in stage.play(f"etcd etcd-1 etcd-2 {evidence}\ntick 45")
+    stage.play("running etcd-1 etcd-2 etcd-3 healthy=true sandbox=/1")
+    output = stage.play(f"etcd etcd-1 etcd-2 {evidence}\ntick 12\nrunning etcd-3 {report}\ntick 33")
+    assert "(leaving)" not in output
+    assert "to restart" not in output
 
 
 def test_an_unreachable_first_leader_is_not_restarted_if_its_data_could_not_be_found() -> None:
