@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, ListedMember, Outcome
+from etcdmesos.adapters.etcd.http import GatewayTimeout
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.simulation.engine.network import Message
 from etcdmesos.simulation.invariants import ImpossibleWorld
@@ -119,7 +120,7 @@ def test_only_the_first_of_two_concurrent_membership_changes_is_applied() -> Non
     for new in (7, 8):
         world.client.add_member(url(leader), (f"http://h{new}:2380",), answers.append)
     world.run(3.0)
-    assert [type(answer) for answer in answers] == [ListedMember, GatewayError]
+    assert [type(answer) for answer in answers] == [ListedMember, GatewayTimeout]
     assert answers[1].outcome is Outcome.UNKNOWN
     listed = world.call_and_wait(world.client.list_members, url(leader)).members
     assert sum(member.learner for member in listed) == 1
