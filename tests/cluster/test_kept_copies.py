@@ -107,3 +107,12 @@ def test_the_first_member_of_a_restore_learns_which_cluster_was_lost() -> None:
     first, *_, last = (c for c in stage.issued_commands if isinstance(c, Launch))
     assert LOST_CLUSTER_VARIABLE not in dict(first.tasks[0].environment)
     assert dict(last.tasks[0].environment)[LOST_CLUSTER_VARIABLE] == "c1"
+
+
+def test_a_task_on_kept_data_is_launched_again_if_a_new_master_has_lost_its_launch() -> None:
+    stage = stage_after(opening_directives("leftover_after_a_partition", 1))
+    assert "launch etcd-2-2" in stage.play("offers b:id=b2\ntick 1")
+    stage.play("staging etcd-2-2 reconciled\ndisconnected\ntick 5\nsubscribed fw-1\nrecord stored")
+    live = " ".join(member.name for member in stage.stored.members)
+    assert "reconcile etcd-2-2" in stage.play(f"running {live} reconciled\ntick 20")
+    assert "launch etcd-2-3" in stage.play("gone etcd-2-2 reconciled\noffers b:id=b2\ntick 1")

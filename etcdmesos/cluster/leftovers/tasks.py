@@ -128,7 +128,10 @@ def needs_task(model: Model, leftover: Leftover, now: float) -> bool:
     may_become_seed = model.quorum_watch is not None and not survivors(model)
     if leftover.released or (leftover_backup_name(model, leftover) and not may_become_seed):
         return False
-    return leftover.launches < MAX_LAUNCHES and not is_running(model, leftover)
+    # Only the master may know a staging task, and the next master does not report its loss.
+    status = model.tasks.get(leftover.task.id)
+    is_staging = status is not None and status.state is TaskState.STAGING
+    return leftover.launches < MAX_LAUNCHES and (is_staging or not is_running(model, leftover))
 
 
 def leftovers_need_offers(model: Model, now: float) -> bool:
