@@ -18,6 +18,7 @@ from etcdmesos.adapters.etcd.gateway import host_and_port
 from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http import connecting
 from etcdmesos.adapters.http.client import reason_of
+from etcdmesos.adapters.http.client_tls import wrap_in_tls
 
 if TYPE_CHECKING:
     from h2.connection import H2Connection
@@ -117,9 +118,8 @@ def _start_tls(
         connection.close()
         raise StreamFailed(NO_CERTIFICATE)
     identity = tls_identity()
-    return identity.http2_context.wrap_socket(
-        connection, server_hostname=identity.server_name or host
-    )
+    server_name = identity.server_name or host
+    return wrap_in_tls(connection, identity.http2_context, server_name, handshake=True)
 
 
 def start_call(

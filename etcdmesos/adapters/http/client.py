@@ -25,6 +25,7 @@ from attrs import field, frozen
 
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider, system_tls_context
 from etcdmesos.adapters.http import connecting
+from etcdmesos.adapters.http.client_tls import wrap_in_tls
 from etcdmesos.adapters.http.pool import Connection, Pool
 from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.errors import EtcdMesosError
@@ -408,7 +409,7 @@ def _open_connection(
                 connection = opened.enter_context(proxy_socket)
                 _open_tunnel(connection, proxy, f"{target.hostname}:{port}", deadline)
             if target.scheme == "https":
-                tls_socket = _wrap_in_tls(connection, target.hostname, tls_identity)
+                tls_socket = _tls_socket(connection, target.hostname, tls_identity)
                 connection = opened.enter_context(tls_socket)
                 opened.enter_context(deadline.cancellation.shutdown_on_cancel(connection))
                 connection.settimeout(deadline.next_timeout())
@@ -416,16 +417,14 @@ def _open_connection(
         yield connection
 
 
-def _wrap_in_tls(
+def _tls_socket(
     connection: socket.socket, host: str | None, tls_identity: IdentityProvider | None
 ) -> ssl.SSLSocket:
     """Return a TLS socket for the `connection` to `host`.  The caller does the handshake."""
     identity = _load_identity(tls_identity) if tls_identity is not None else None
     context = identity.context if identity else system_tls_context()
     server_name = identity.server_name if identity else ""
-    return context.wrap_socket(
-        connection, server_hostname=server_name or host, do_handshake_on_connect=False
-    )
+    return wrap_in_tls(connection, context, server_name or host, handshake=False)
 
 
 def _load_identity(tls_identity: IdentityProvider) -> Identity:

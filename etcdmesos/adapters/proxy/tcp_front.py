@@ -16,6 +16,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.http import host_and_port
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import reason_of
+from etcdmesos.adapters.http.client_tls import wrap_in_tls
 from etcdmesos.adapters.proxy.direction import handshake
 from etcdmesos.adapters.proxy.framing import HTTP2_PREFACE, TLS_HANDSHAKE
 from etcdmesos.adapters.proxy.relay import HALF_CLOSE_SECONDS, Relay
@@ -273,9 +274,7 @@ class TcpFront:
             return member  # the client uses TLS itself
         identity = self._identity()
         context = identity.http2_context if first_bytes == HTTP2_PREFACE else identity.context
-        secured = context.wrap_socket(
-            member, server_hostname=identity.server_name or host, do_handshake_on_connect=False
-        )
+        secured = wrap_in_tls(member, context, identity.server_name or host, handshake=False)
         await handshake(cleanup.enter_context(secured))
         return secured
 

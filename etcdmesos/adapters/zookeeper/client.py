@@ -36,6 +36,7 @@ from kazoo.security import CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider, identity_from_files
 from etcdmesos.adapters.http import host_names
+from etcdmesos.adapters.http.client_tls import wrap_in_tls
 from etcdmesos.adapters.http.connecting import SILENT_SECONDS, connect
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
@@ -80,7 +81,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
             with connection:  # the TLS socket takes over the descriptor
                 connection.settimeout(timeout / _MIN_CONNECT_ATTEMPTS)
                 context = self._tls_identity().context
-                self._connection = context.wrap_socket(connection, server_hostname=hostname)
+                self._connection = wrap_in_tls(connection, context, hostname, handshake=True)
         return self._connection
 
     def watch_connection(self, session_seconds: float) -> None:
