@@ -65,6 +65,10 @@ def test_a_majority_is_lost_with_writes_that_only_it_has(cluster, bed):
 
     bed.power_on(agents)
     wait_for(lambda: cluster.finding("lost_writes"), "the status reports the lost writes")
+    wait_for(
+        lambda: all(former["backup"] for former in cluster.status()["leftovers"]),
+        "the former members' snapshots are uploaded",
+    )
     own = {"order-": PREFIX, "etcd-1 etcd-2": " ".join(members)}
     follow(bed, "guide/restoring.md#recover-lost-writes", own)
 
