@@ -12,7 +12,7 @@ from etcdmesos import flags as f
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.etcd_files.database import decode_entry
 from etcdmesos.backups.browsing import Gap, LogStart, Period
-from etcdmesos.backups.keys import key_text
+from etcdmesos.backups.keys import common_prefix, key_text
 from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.cli.settings import without_logins
 from etcdmesos.client.admin import Client
@@ -165,7 +165,7 @@ def _smallest_scope(change: Change, values: Values) -> str:
     if values["key"] or values["prefix"]:
         return f"-key={values['key']}" if values["key"] else f"-prefix={values['prefix']}"
     keys = [os.fsdecode(decode_entry(stored).key) for _, stored in change.revision.changes]
-    shared = "".join(takewhile(str.isprintable, os.path.commonprefix(keys)))  # noqa: RUF071
+    shared = "".join(takewhile(str.isprintable, common_prefix(keys)))
     if keys == [shared]:
         return f"-key={shared}"
     return f"-prefix={shared}" if shared else "-over-living"

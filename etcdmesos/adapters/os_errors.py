@@ -1,6 +1,15 @@
-"""Words the operating system's errors for the user."""
+"""Tells the operating system's errors from a missing file, and words them for the user."""
 
 import os
+
+
+def exists(path: os.PathLike[str]) -> bool:
+    """Raises OSError if that is unknown.  Since Python 3.14, `Path.exists` returns False then."""
+    try:
+        os.stat(path)
+    except (FileNotFoundError, NotADirectoryError, ValueError):
+        return False
+    return True
 
 
 def os_error_text(error: OSError) -> str:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import enum
 from collections import Counter
-from collections.abc import Iterable, Iterator
-from typing import Any
+from collections.abc import Collection, Iterable, Iterator
+from typing import Any, AnyStr
 
 from attrs import Factory, define, field, frozen
 
@@ -260,3 +260,10 @@ def batches(
         batch_bytes += value_bytes
     if batch:
         yield batch
+
+
+def common_prefix(keys: Collection[AnyStr]) -> AnyStr:
+    """Return the longest prefix of all `keys`, which must not be empty."""
+    first, last = min(keys), max(keys)
+    length = next((i for i in range(len(first)) if first[i] != last[i]), len(first))
+    return first[:length]

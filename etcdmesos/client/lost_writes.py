@@ -17,7 +17,7 @@ from attrs import field, frozen
 from etcdmesos.adapters.etcd.keys import KeyClient, write_differences
 from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups import lost_writes as comparison
-from etcdmesos.backups.keys import Difference, KeySample, Progress, key_text
+from etcdmesos.backups.keys import Difference, KeySample, Progress, common_prefix, key_text
 from etcdmesos.client.admin import Client
 from etcdmesos.client.connection import Connection, query_string
 from etcdmesos.client.errors import KeyRestoreFailed, NoLostWrites
@@ -191,7 +191,7 @@ class LostWritesPlan:
         if self._keys is None:
             former, current = database.newest(self._prefix), self._cluster.read_prefix(self._prefix)
         else:
-            shared = os.path.commonprefix(list(self._keys)) or b""  # noqa: RUF071
+            shared = common_prefix(self._keys or {b""})
             former = (entry for entry in database.newest(shared) if entry.key in self._keys)
             current = self._cluster.read_keys(self._keys - {b""})  # etcd has no empty key
         not_lost = set(self._keys or ())

@@ -29,7 +29,7 @@ def _unmet_requirement(value: object, expected: Any) -> str:
     if expected is float:
         return "" if isinstance(value, int | float) and math.isfinite(value) else "a finite number"
     if expected in (str, bool, int, int | None) and not isinstance(value, expected):
-        return f"of type {getattr(expected, '__name__', expected)}"
+        return f"of type {expected.__name__ if isinstance(expected, type) else expected}"
     return ""
 
 

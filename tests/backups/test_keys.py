@@ -5,7 +5,14 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdmesos.backups.keys import Difference, Entry, Kind, differences, matches_backup
+from etcdmesos.backups.keys import (
+    Difference,
+    Entry,
+    Kind,
+    common_prefix,
+    differences,
+    matches_backup,
+)
 
 KEYS = st.binary(min_size=1, max_size=2)
 ENTRIES = st.dictionaries(
@@ -61,3 +68,10 @@ def test_restoring_a_key_detaches_its_lease_if_it_had_none_in_the_backup():
     assert not matches_backup(Entry(key=b"k", value=b"same"), present)
     assert matches_backup(Entry(key=b"k", value=b"same", lease=7), present)
     assert Difference(in_backup=Entry(key=b"k", value=b"same"), in_cluster=present).lease == 0
+
+
+@given(st.lists(st.text("ab/", max_size=4), min_size=1))
+def test_the_common_prefix_is_the_longest_that_all_keys_have(keys):
+    starts = (keys[0][:length] for length in range(len(keys[0]) + 1))
+    shared = [start for start in starts if all(key.startswith(start) for key in keys)]
+    assert common_prefix(keys) == shared[-1]

@@ -19,6 +19,7 @@ from starlette.routing import Route
 from etcdmesos.adapters.admin.operations import ANSWER_SECONDS, OPERATIONS, Operator
 from etcdmesos.adapters.backups.repository import file_url_path
 from etcdmesos.adapters.http.server import Text
+from etcdmesos.adapters.os_errors import exists
 from etcdmesos.backups.source import LATEST, redact_source
 from etcdmesos.cluster.restore.permission import parse_backup_source
 from etcdmesos.cluster.state.commands import AnswerOperator
@@ -127,7 +128,7 @@ def _missing_file_error(params: Mapping[str, Any], model: Model) -> str:
         return ""  # the controller reports this error
     file = file_url_path(path)
     try:
-        if not path or file.exists() or (file.name == LATEST and file.parent.is_dir()):
+        if not path or exists(file) or (file.name == LATEST and file.parent.is_dir()):
             return ""
     except OSError:
         return ""  # the restore reports why it cannot read its source

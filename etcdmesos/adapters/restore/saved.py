@@ -28,6 +28,7 @@ from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import read_alarms
 from etcdmesos.adapters.http.client import BLOCK_BYTES
+from etcdmesos.adapters.os_errors import exists
 from etcdmesos.adapters.processes.child_process import child_environment, with_bundled_loader
 from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
@@ -98,7 +99,7 @@ def source_at(path: Path) -> Source | None:
     `latest` means the newest backup, unless a file of that name exists.
     """
     name = path.name.removesuffix(SNAPSHOT_SUFFIX)
-    if name == LATEST and not path.exists():
+    if name == LATEST and not exists(path):
         return Source()
     return Source(name=name) if is_backup_name(name) else None
 
@@ -118,7 +119,7 @@ def open_local_snapshot(
     backup's manifest.  Raises UnusableSource, or another EtcdMesosError or OSError if a retry may
     succeed.
     """
-    if path.is_dir():
+    if exists(path) and path.is_dir():
         return _snapshot_from_data_dir(path, etcd, cancelled)
     if not path.is_file():
         raise UnusableSource("is neither a snapshot nor a data directory on this scheduler's host")
@@ -152,7 +153,7 @@ def _verified_point(path: Path, plain: Path, tool: Path) -> RestorePoint:
 
 def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
     """Take a snapshot of a temporary copy of the data directory `path`."""
-    if not (path / _WAL_DIR).is_dir():
+    if not (exists(path / _WAL_DIR) and (path / _WAL_DIR).is_dir()):
         raise UnusableSource(f"is not a data directory: it has no {_WAL_DIR}")
     taken_at = max(wal_file.stat().st_mtime for wal_file in (path / _WAL_DIR).iterdir())
     with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-") as folder:

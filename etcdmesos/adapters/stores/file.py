@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from etcdmesos.adapters.os_errors import os_error_text
+from etcdmesos.adapters.os_errors import exists, os_error_text
 from etcdmesos.cluster.state.codec import decode, encode
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
@@ -148,7 +148,7 @@ class FileStore:
             if self._last_seen is not None and self._read() is not None:
                 self._require_content(self._last_seen)
             candidates = (self._folder / f"record-{n}.json" for n in itertools.count(1))
-            archive = next(path for path in candidates if not path.exists())
+            archive = next(path for path in candidates if not exists(path))
             self._remove_durably(lambda: self._file.rename(archive))
         return str(archive)
 

@@ -22,7 +22,7 @@ from etcdmesos.adapters.sandbox import own_data
 from etcdmesos.adapters.sandbox.etcd_process import EtcdProcess, prepare
 from etcdmesos.adapters.sandbox.files import copy
 from etcdmesos.adapters.sandbox.lock import lock_sandbox
-from etcdmesos.adapters.sandbox.own_data import DataInaccessible, NoSuchData
+from etcdmesos.adapters.sandbox.own_data import DataInaccessible, NoSuchData, log_damage
 from etcdmesos.adapters.sandbox.seed_note import FILE as NOTE_FILE
 from etcdmesos.adapters.sandbox.seed_note import write_seed_note
 from etcdmesos.adapters.sandbox.wal import read_log_end
@@ -516,3 +516,10 @@ def test_a_log_that_may_not_be_read_does_not_count_as_damaged():
                 own_data.take_over(OwnData(sandbox=folder, member_id=""), sandbox, sandbox / DATA)
         finally:
             os.seteuid(user)
+
+
+def test_a_data_directory_that_cannot_be_examined_does_not_count_as_empty(tmp_path):
+    (tmp_path / "member").symlink_to("member")  # an error that root gets, too
+    with pytest.raises(OSError, match="symbolic links"):
+        log_damage(tmp_path)
+    assert log_damage(tmp_path / "missing") == ""

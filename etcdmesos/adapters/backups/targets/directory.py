@@ -22,7 +22,7 @@ from etcdmesos.adapters.backups.target import (
     validated_subfolder,
 )
 from etcdmesos.adapters.http.client import BLOCK_BYTES
-from etcdmesos.adapters.os_errors import os_error_text
+from etcdmesos.adapters.os_errors import exists, os_error_text
 from etcdmesos.protocol.orders import Means, UploadTarget
 from etcdmesos.statemachine.file_sync import sync_if_possible
 
@@ -143,7 +143,7 @@ class DirectoryTarget:
     def delete_folder(self, folder: str) -> None:
         path = self._folder / validated_subfolder(folder)
         with _translate_os_errors():
-            while path.exists():
+            while exists(path):
                 with contextlib.suppress(FileNotFoundError):  # another scheduler deletes it, too
                     shutil.rmtree(path)
 

@@ -13,9 +13,9 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from os.path import commonprefix
 
 from etcdmesos.adapters.backups.target import read_each
+from etcdmesos.backups.keys import common_prefix
 
 
 def list_in_groups(
@@ -36,7 +36,7 @@ def list_in_groups(
     files = defaultdict[str, list[str]](list)
     groups = _split([f"{folder}/" for folder in folders], position=0)
     while groups:
-        prefixes = [commonprefix(group) for group in groups]  # noqa: RUF071 - by character
+        prefixes = [common_prefix(group) for group in groups]
         listings = read_each(prefixes, list_prefix)
         smaller_groups = []
         for group, prefix, paths in zip(groups, prefixes, listings, strict=True):
