@@ -1,7 +1,7 @@
 # `make help` lists the targets.  Repeated runs are quick, because they skip what is up to date.
 
 PYTHON ?= python3
-UV_VERSION := 0.13.9
+UV_VERSION := 0.14.1
 
 # For `make run`.
 AGENTS ?= 5

@@ -20,6 +20,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 pytest_plugins = [
     f"tests.support.{name}"
@@ -79,7 +80,9 @@ def pytest_collection() -> Generator[None, object, object]:
     try:
         return (yield)
     finally:
-        gc.freeze()
+        # hypothesis registers its generator at the first use, and cannot see a frozen owner.
+        with deterministic_PRNG():
+            gc.freeze()
         gc.set_threshold(20_000)  # simulations create many short-lived objects
         gc.enable()
 

@@ -115,8 +115,8 @@ def _could_be_completed_by(request: Asked, event: Event) -> bool:
     command = request.command
     if not isinstance(command, event.ends):
         return False
-    shared = _shared_fields((type(command), type(event)))
-    return all(getattr(command, name) == getattr(event, name) for name in shared)
+    classes: tuple[Any, Any] = (type(command), type(event))  # mypy takes classes for unhashable
+    return all(getattr(command, name) == getattr(event, name) for name in _shared_fields(classes))
 
 
 @cache

@@ -34,9 +34,14 @@ def _record_codec(model_class: Any, commands: tuple[type[Command], ...]) -> Reco
         return None
 
 
+def _codec_of(controller: AnyController, model: Any) -> RecordText | None:
+    commands: Any = controller.commands  # mypy takes classes for unhashable
+    return _record_codec(model.__class__, commands)
+
+
 def reloaded_record(controller: AnyController, model: Any, record: Any) -> Any:
     """Return the record as the next process would load it from a RecordFile.  Raises Broken."""
-    codec = _record_codec(model.__class__, controller.commands)
+    codec = _codec_of(controller, model)
     if codec is None or not isinstance(record, Saved):
         return record
     try:
@@ -52,7 +57,7 @@ def pure_step(controller: AnyController, model: Any, event: Event, now: float) -
     in both, so it would never be saved.
     """
     # `on_record` names the saved fields.  Only models saved in the default JSON format are checked.
-    uses_record_text = _record_codec(model.__class__, controller.commands) is not None
+    uses_record_text = _codec_of(controller, model) is not None
     saved_names = model.on_record if uses_record_text else ()
     before = {name: deepcopy(getattr(model, name, None)) for name in saved_names}
     step = controller.step(model, event, now)

@@ -15,7 +15,7 @@ class Numbering:
     """Compares values by their contents, even if they are mutable or define `==` otherwise."""
 
     def __init__(self) -> None:
-        self._numbers: dict[Hashable, int] = {}
+        self._numbers: dict[tuple[object, ...], int] = {}
 
     def __call__(self, value: Any) -> int:
         """Return an ID that all values with equal contents share.
@@ -23,7 +23,7 @@ class Numbering:
         Raises TypeError if the contents of `value` cannot be read.
         """
         kind = type(value)
-        key: Hashable
+        key: tuple[object, ...]
         if kind in ATOMS:
             key = (kind, value)
         elif kind is tuple or kind is list:  # the most common case, without further calls

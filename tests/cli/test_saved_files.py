@@ -119,6 +119,7 @@ def test_an_expiring_certificate_is_logged_once_however_often_it_is_used(
     ]
 
 
+@pytest.mark.skipif(ssl.OPENSSL_VERSION_INFO >= (3, 3), reason="this OpenSSL cannot load it")
 def test_a_certificate_whose_times_lack_seconds_is_accepted(tmp_path, caplog) -> None:
     """etcd accepts such a certificate too.  It gets no expiry warning."""
     whole = ssl.PEM_cert_to_DER_cert(CA.certificate.decode())

@@ -259,10 +259,14 @@ def released() -> Path:
     subprocess.run(["tar", "-x"], cwd=RELEASED, input=archive.stdout, check=True)
     reports = RELEASED / "etcdmesos" / "executor" / "reports.py"
     reports.write_text(reports.read_text().replace(REJECTED_UUID_CODE, ACCEPTED_UUID_CODE))
+    # That version needs a Python before 3.14, to build and to run.  The system's is usually one.
+    python = shutil.which("python3", path=os.defpath) or sys.executable
+    builder = RELEASED / "packaging" / "build_bin.py"
+    builder.write_text(builder.read_text().replace(" in python3 ", f" in {python} "))
     print_stderr("building the released version, for tests")
     # The MAKE* variables of a parent make apply to our Makefile, not to the released one.
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-    run(["make", "--silent", *targets], env=env, cwd=RELEASED)
+    run(["make", "--silent", f"PYTHON={python}", *targets], env=env, cwd=RELEASED)
     return bin_folder
 
 

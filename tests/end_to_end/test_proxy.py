@@ -138,11 +138,11 @@ def test_each_proxy_stays_with_its_own_cluster_on_a_shared_master(tmp_path: Path
             second = stand.start_scheduler(
                 "-cluster-size=1", "-cluster-name=other", artifact_port=0
             )
-            for name, proxy, scheduler in (
+            for name, proxy, daemon in (
                 ("mycluster", my_proxy, first),
                 ("other", other_proxy, second),
             ):
-                wait_until_healthy(scheduler)
+                wait_until_healthy(daemon)
                 proxy.put("who", name)
             listed = ctl(f"-master={stand.master}", "clusters")
             assert [line.split()[:2] for line in listed.splitlines()[1:]] == [

@@ -3,6 +3,7 @@
 import importlib
 import json
 import warnings
+from enum import EnumType
 from pathlib import Path
 
 import pytest
@@ -41,9 +42,9 @@ def test_every_released_module_name_and_parameter_still_exists(module, released)
                 continue  # a type variable
             assert hasattr(now, name), f"{module}.{name} is gone"
             value = getattr(now, name)
-            assert not lost(was.get("takes", []), parameter_names(value)), (
-                f"{module}.{name} takes less"
-            )
+            # An enumeration's parameters are Python's own, and depend on its version.
+            takes = [] if isinstance(value, EnumType) else was.get("takes", [])
+            assert not lost(takes, parameter_names(value)), f"{module}.{name} takes less"
             for member, took in was.get("has", {}).items():
                 assert has(value, member), f"{module}.{name}.{member} is gone"
                 if took is not None:

@@ -2,8 +2,8 @@
 
 import re
 import sys
+from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
-from types import ModuleType
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 CANARY = DOCS.parent / "examples" / "canary"
@@ -31,8 +31,7 @@ def write_canary(folder, *replaced):
 
 def load(path, monkeypatch):
     """Import a file for the duration of one test."""
-    module = ModuleType(path.stem)
-    module.__file__ = str(path)
+    module = module_from_spec(spec_from_file_location(path.stem, path))
     monkeypatch.setitem(sys.modules, path.stem, module)
     exec(compile(path.read_text(), path, "exec"), vars(module))  # noqa: S102 - code from the docs
     return module

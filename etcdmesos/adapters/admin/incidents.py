@@ -151,8 +151,7 @@ def _add_lost_writes(summaries: list[dict[str, Any]], events: Sequence[Event]) -
 
 def _last_data_loss_before(event: Event, summaries: list[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the last incident that lost data and had started by the time of `event`, or None."""
-    incident: dict[str, Any]
-    for incident in reversed(summaries):
+    for incident in summaries[::-1]:
         if incident["started_at"] <= iso(_event_time(event)) and incident["data_lost"]:
             return incident
     return None

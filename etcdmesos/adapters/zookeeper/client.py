@@ -99,6 +99,7 @@ class _Handler(SequentialThreadingHandler):  # type: ignore[misc]
         # the empty socket.
         pending = [sock for sock in readers if isinstance(sock, ssl.SSLSocket) and sock.pending()]
         timeout = max(0.0, min(timeout, self._answer_due_at - time.monotonic()))
+        ready: Any
         ready = (pending, [], []) if pending else super().select(readers, writers, errors, timeout)
         if self._connection in ready[0]:
             self._answer_due_at = time.monotonic() + self._answer_seconds

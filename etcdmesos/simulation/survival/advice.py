@@ -119,7 +119,7 @@ def _combine(changes: Iterable[_Change]) -> _Change:
     combined: _Change = {}
     for change in changes:
         for name, value in change.items():
-            combined[name] = max(value, combined.get(name, value))
+            combined[name] = max(value, combined[name]) if name in combined else value
     return combined
 
 

@@ -151,11 +151,11 @@ def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.Dat
     While it runs, the simulated world itself asserts that at most one cluster can serve.  The
     assertions here add that the reseed finishes, with the newest data, if a survivor is usable.
     """
-    size = data.draw(st.sampled_from([1, 3, 5, 7]), "size")
+    size = data.draw(st.sampled_from([1, 3, 5, 7]), label="size")
     numbers = list(range(1, size + 1))
     fate = data.draw(
         st.lists(st.sampled_from(["alive", "dead", "unreachable"]), min_size=size, max_size=size),
-        "fate",
+        label="fate",
     )
     living = [n for n, f in zip(numbers, fate, strict=True) if f == "alive"]
     alive = {n: data.draw(st.integers(1, 5)) for n in living}
@@ -175,7 +175,7 @@ def test_a_reseed_under_random_faults_never_lets_two_clusters_serve(data: st.Dat
         for survivor in obeying
         if not survivor.bad_disk and survivor.index == obeying[0].index
     ]
-    lost = data.draw(st.lists(st.booleans(), max_size=30), "lost")
+    lost = data.draw(st.lists(st.booleans(), max_size=30), label="lost")
     losses = iter(lost)
     world.loses_next_message = lambda: next(losses, False)
     if data.draw(st.booleans()):

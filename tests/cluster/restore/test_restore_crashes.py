@@ -124,14 +124,14 @@ def test_a_restore_under_random_faults_uses_an_intact_backup_or_gives_up(
     `backups` maps each age to whether that backup is intact.  `older` allows falling back to an
     older one.  The cluster is either `lost`, or new and to be created from a backup.
     """
-    older, lost = data.draw(st.booleans(), "older"), data.draw(st.booleans(), "lost")
-    ages = data.draw(st.lists(st.integers(1, 50), unique=True, max_size=3), "ages")
+    older, lost = data.draw(st.booleans(), label="older"), data.draw(st.booleans(), label="lost")
+    ages = data.draw(st.lists(st.integers(1, 50), unique=True, max_size=3), label="ages")
     backups = {float(age): data.draw(st.integers(0, 2)) > 0 for age in ages}
     settings = RestoreSettings(automatic=True, older=older, source=None if lost else Source())
     world = cluster_to_restore(backups, settings, lost=lost)
-    chances = iter(data.draw(st.lists(st.booleans(), max_size=40), "fails"))
+    chances = iter(data.draw(st.lists(st.booleans(), max_size=40), label="fails"))
     world.next_operation_fails = lambda: next(chances, False)
-    if data.draw(st.booleans(), "crashes"):
+    if data.draw(st.booleans(), label="crashes"):
         world.crash = Crash(saves=data.draw(st.integers(1, 12)), stored=data.draw(st.booleans()))
     assert world.run_until(has_ended), f"{world.model.phase}: {world.model.record.restore}"
     record = world.model.record
