@@ -16,6 +16,8 @@ import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from importlib.util import MAGIC_NUMBER, source_hash
+from types import CodeType
+from typing import Any
 
 from executable_start import ATTRS_GENERATOR, compile_like_attrs, without_numbers
 
@@ -96,11 +98,11 @@ def prepare_attrs_methods(modules: Iterable[str]) -> bytes:
     code = {
         # The key omits numbers, because the source has a hash that differs between processes.
         (file_name, without_numbers(source)): marshal.dumps(
-            compile_like_attrs(source, file_name), MARSHAL_VERSION
+            _with_interned_strings(compile_like_attrs(source, file_name)), MARSHAL_VERSION
         )
         for file_name, source in sorted(generated)
     }
-    return MAGIC_NUMBER + marshal.dumps(code, MARSHAL_VERSION)
+    return MAGIC_NUMBER + marshal.dumps(code, VALUES_ONLY)
 
 
 def imported_by(modules: Iterable[str], *options: str) -> frozenset[str]:
@@ -127,4 +129,13 @@ def _script_output(script: str, *arguments: str, options: Iterable[str] = ()) ->
 @functools.cache  # Executables have most of their modules in common.
 def marshalled_code(source: bytes, name: str, optimize: int) -> bytes:
     code = compile(source, name, "exec", dont_inherit=True, optimize=optimize)
-    return marshal.dumps(code, MARSHAL_VERSION)
+    return marshal.dumps(_with_interned_strings(code), MARSHAL_VERSION)
+
+
+def _with_interned_strings(value: Any) -> Any:
+    """Intern all strings.  marshal records which are interned, and that differs between builds."""
+    if isinstance(value, CodeType):
+        return value.replace(co_consts=_with_interned_strings(value.co_consts))
+    if isinstance(value, tuple | frozenset):
+        return type(value)(map(_with_interned_strings, value))
+    return sys.intern(value) if isinstance(value, str) else value

@@ -19,7 +19,8 @@ def test_the_ca_is_rotated(cluster, bed):
     assert len(ca_certificates(bed)) == 1
     assert node.path("/root/old-ca.crt").read_text() not in ca_certificates(bed)
     url = cluster.ctl("endpoints").strip().split(",")[0]
-    request = f"curl -fsS --cacert {FOLDER}/ca.crt {url}/version"
+    # TLS 1.3 rejects a client after its handshake, and curl may then miss the alert.
+    request = f"curl -fsS --tls-max 1.2 --cacert {FOLDER}/ca.crt {url}/version"
     node.run(f"{request} --cert {FOLDER}/proxy.crt --key {FOLDER}/proxy.key")
     with pytest.raises(CommandFailed, match="alert"):
         node.run(f"{request} --cert proxy.crt --key proxy.key")

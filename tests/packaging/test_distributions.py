@@ -7,6 +7,7 @@ only what they fetch from it, as they would on other hosts.
 import importlib
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -192,6 +193,10 @@ def private_mount(folder: Path) -> Iterator[tuple[str, ...]]:
         holder.stdin.close()
 
 
+def system_python() -> str:
+    return shutil.which("python3", path=os.defpath) or sys.executable
+
+
 def oldest_versions() -> list[str]:
     """Return a pin to the lower bound of each dependency, including those of the extras."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -224,7 +229,9 @@ def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access
     constraints = tmp_path / "constraints.txt"
     constraints.write_text("\n".join(versions()))
     with private_mount(environment) as namespace_prefix:
-        subprocess.run([*namespace_prefix, sys.executable, "-m", "venv", environment], check=True)
+        # The lower bounds have no builds for a recent Python.
+        python = system_python() if versions is oldest_versions else sys.executable
+        subprocess.run([*namespace_prefix, python, "-m", "venv", environment], check=True)
         pip = [
             environment / "bin" / "pip",
             "install",
