@@ -76,8 +76,8 @@ def parse(body: bytes) -> Json:
     try:
         value, end = _DECODER.raw_decode(text, len(text) - len(text.lstrip()))
     except json.JSONDecodeError as error:
-        # Mesos' parser stops after a control character in a string, but before any other error.
-        consumed = 1 if error.msg.startswith("Invalid control character") else 0
+        # Mesos' parser stops after these two characters, but before any other error.
+        consumed = int(error.msg.startswith(("Invalid control character", "Illegal trailing")))
         raise _syntax_error(text[error.pos + consumed :]) from error
     except _NonJsonConstant as error:
         raise _syntax_error(text[text.index(str(error)) :]) from error
