@@ -13,8 +13,6 @@ With -s3, the uploads use pre-signed URLs of that server, and the adapter upload
 -webhdfs, they go to the DataNode of the tests' WebHDFS server.  The default is a small HTTP server.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import http.client

@@ -7,8 +7,6 @@ a second.  This counts the requests of one backup, and those of some minutes bet
 A month has 1,440 backups and 43,200 minutes.  Deletions and the daily drill are not counted.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

@@ -13,8 +13,6 @@ Each revision changes one key: 8 of 10 put 256 bytes, one does so with a lease, 
 peak RSS of the process that does the other steps.  All of this is repeated at ten times the size.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import itertools

@@ -8,8 +8,6 @@ a second; latency counts from the moment at which a write was due.  The clients 
 halves are the baseline.  The drill runs on the same machine and disk as the members.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import hashlib

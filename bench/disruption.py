@@ -8,8 +8,6 @@ use all endpoints of plain etcd, and the tcp front of etcd-mesos.  The output is
 bench/README.md describes the workloads, the events and the columns.
 """
 
-from __future__ import annotations
-
 import argparse
 import signal
 import subprocess

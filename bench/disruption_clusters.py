@@ -3,8 +3,6 @@
 They must run in the namespaces of tests/chaos/apart.py, whose end stops all their processes.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import tempfile

@@ -1,7 +1,5 @@
 """Measures the CPU time and peak memory of the scheduler and the executors, without children."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Builds and caches the snapshot from which the production clusters of disruption.py start."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Starts the production clusters of disruption.py from a snapshot, both with TLS."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager

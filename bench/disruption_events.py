@@ -1,7 +1,5 @@
 """The operations and failures of disruption.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 

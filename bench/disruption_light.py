@@ -1,7 +1,5 @@
 """Measures an event of disruption.py with three writers, on two new and empty clusters."""
 
-from __future__ import annotations
-
 import random
 import statistics
 import time

@@ -1,7 +1,5 @@
 """Delays or throttles the link of a host of tests/chaos/network.py, in both directions."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

@@ -1,7 +1,5 @@
 """The production workload of disruption.py: writes, reads, watches, leases and locks."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import os

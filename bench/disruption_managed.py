@@ -1,7 +1,5 @@
 """etcd-mesos and its operations, for disruption.py."""
 
-from __future__ import annotations
-
 import signal
 import time
 from abc import abstractmethod

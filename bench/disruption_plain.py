@@ -1,7 +1,5 @@
 """Plain etcd with a careful operator, for disruption.py."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import threading

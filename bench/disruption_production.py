@@ -1,7 +1,5 @@
 """Measures the events of disruption.py under the production workload, on one pair of clusters."""
 
-from __future__ import annotations
-
 import logging
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The clients of disruption.py, and the figures that are computed from their writes."""
 
-from __future__ import annotations
-
 import math
 import os
 import statistics

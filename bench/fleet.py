@@ -6,8 +6,6 @@ The cluster has the configuration that `etcd-mesos-ctl init` writes, and three m
 is a Markdown table for each part.  bench/README.md describes the columns.
 """
 
-from __future__ import annotations
-
 import argparse
 import statistics
 import subprocess

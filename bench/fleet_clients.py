@@ -1,7 +1,5 @@
 """The load of fleet.py.  Each kind of client runs in a child process, on one event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import multiprocessing
 import os

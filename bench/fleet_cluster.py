@@ -1,7 +1,5 @@
 """The cluster and the real proxies of fleet.py."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

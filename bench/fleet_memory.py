@@ -7,8 +7,6 @@ ZooKeeper.  The scheduler runs from source in its own process, and measures itse
 A leak shows as objects or heap bytes that still grow once the event log is full.
 """
 
-from __future__ import annotations
-
 import argparse
 import ctypes
 import gc
@@ -177,7 +175,7 @@ def run_slow_operations(client: Client, etcd: Path, folder: Path, number: int) -
         try:
             start().wait(LIMIT_SECONDS)
             yield name
-        except (Refused, OperationFailed):
+        except Refused, OperationFailed:
             yield f"{name} (refused or failed)"
         client.wait_until_healthy(LIMIT_SECONDS)
     client.get("events")

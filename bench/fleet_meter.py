@@ -1,7 +1,5 @@
 """Measures servers from outside, for fleet.py: CPU from /proc, and traffic with nftables."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import time

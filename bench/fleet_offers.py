@@ -6,8 +6,6 @@ The scheduler of a built checkout runs against a mock master, which offers all i
 event.  The CPU time is that of the whole process, so it includes parsing the event.  No task runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import ipaddress

@@ -14,8 +14,6 @@ These columns show where the time goes:
     caught up   the promotion began
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A small S3 server in memory that delays and counts requests.  It checks no signatures."""
 
-from __future__ import annotations
-
 import re
 import threading
 import time

@@ -13,8 +13,6 @@ Mesos.  A client tries to write to a surviving follower until a write is acknowl
     declare-dead    both, and `etcd-mesos-ctl declare-dead` as soon as it is accepted
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import json

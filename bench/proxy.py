@@ -5,8 +5,6 @@
 NAME is throughput or kubernetes.  `head bench/proxy_NAME.py` shows the method.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import sys

@@ -4,8 +4,6 @@ Each route gets its own kube-apiserver, one after the other, on one cluster with
 another resource precedes each list, so the server must ask etcd whether its cache is current.
 """
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

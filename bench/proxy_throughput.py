@@ -4,8 +4,6 @@
 fronts take turns.  Clients, fronts and members share the machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 import time

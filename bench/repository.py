@@ -17,8 +17,6 @@ changes      etcd-mesos-ctl changes -since=1m
 reseed       from the loss of two members and their data until the next write
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import functools

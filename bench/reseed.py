@@ -21,8 +21,6 @@ CPU-seconds of the survivor's executor and of all that it runs, until the first 
 is `etcd --force-new-cluster` on the same data, which changes it in place and keeps the cluster ID.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import json

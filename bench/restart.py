@@ -7,8 +7,6 @@ kill, and the others from the start of the etcd process.  The baseline ("floor")
 is killed and restarted with its data.  Both clusters have taken 64 writes of 1 MiB.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import http.client
@@ -116,7 +114,7 @@ def _serves(host: str, port: int) -> bool:
     try:
         connection.request("GET", "/health")
         return json.loads(connection.getresponse().read()).get("health") == "true"
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return False
     finally:
         connection.close()

@@ -6,13 +6,10 @@ It prints the virtual seconds per second of a healthy cluster of three, both idl
 controller's probes.  It also prints elections, writes, status calls and bootstraps per second.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Callable
 from random import Random
-from typing import TypeAlias
 
 from etcdmesos.simulation.engine.clock import Clock
 from etcdmesos.simulation.engine.hosts import Hosts
@@ -21,7 +18,7 @@ from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdOptions, EtcdPro
 
 VERSION = "3.5.30"
 SIZE = 3
-Workload: TypeAlias = Callable[[], float]
+type Workload = Callable[[], float]
 """A function that runs one iteration, and returns its virtual seconds or number of operations."""
 
 

@@ -6,8 +6,6 @@ A schedule counts only if it was healthy once, injected at least 5 faults and to
 steps.  CPU time is what is measured, so that other work on the machine matters less.
 """
 
-from __future__ import annotations
-
 import argparse
 import cProfile
 import pstats

@@ -7,8 +7,6 @@ the scratch etcd).  "anonymous" is RssAnon.  "mapped" is RssFile, which the kern
 "scratch" is the disk space in -scratch-dir, including deleted files that are still open.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

@@ -4,8 +4,6 @@ There are no fixed targets.  Each figure is printed beside a baseline ("floor") 
 A "bare" etcd is started directly, without Mesos or a scheduler.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import functools
@@ -381,7 +379,7 @@ def accepts_write(host: str, port: int) -> bool:
         connection.request("POST", "/v3/kv/put", body)
         response = connection.getresponse()
         return response.status == 200 and "header" in json.load(response)
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return False
     finally:
         connection.close()
@@ -422,7 +420,7 @@ def get_json(port: int, path: str) -> Any:
     try:
         connection.request("GET", path)
         return json.load(connection.getresponse())
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return {}
     finally:
         connection.close()

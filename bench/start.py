@@ -8,8 +8,6 @@ The second is the time that the same Mesos takes to bring a trivial command task
 TASK_RUNNING.  Each run measures both parts and the scheduler in turn, on one machine.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from pathlib import Path

@@ -8,8 +8,6 @@ one GET and json.loads.  Each read runs in its own process, which reports the CP
 read and its peak memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import json

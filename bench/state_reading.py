@@ -5,8 +5,6 @@
 Prints the CPU seconds of the read, and the peak memory of the process in MB.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable

@@ -6,8 +6,6 @@ Runs with and without TLS alternate.  "CPU" is the executor's CPU time until etc
 changes little on a busy machine.  The other columns are wall-clock time.
 """
 
-from __future__ import annotations
-
 import os
 import statistics
 import tempfile

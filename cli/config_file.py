@@ -1,7 +1,5 @@
 """Reads the file of -config.  See docs/reference/configuration.md."""
 
-from __future__ import annotations
-
 import difflib
 import os
 import re

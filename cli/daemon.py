@@ -1,7 +1,5 @@
 """Signal handling and exit statuses for the programs that run a daemon."""
 
-from __future__ import annotations
-
 import resource
 import signal
 import sys

@@ -1,7 +1,5 @@
 """The example that each program's -help starts with."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 EXAMPLES: Mapping[str, str] = {

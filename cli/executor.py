@@ -1,7 +1,5 @@
 """etcd-mesos-executor: parses the flags, and runs an Executor.  A Mesos agent starts it."""
 
-from __future__ import annotations
-
 import os
 import resource
 

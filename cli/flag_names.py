@@ -1,7 +1,5 @@
 """Generated from the flags of all programs by `make statecharts`."""
 
-from __future__ import annotations
-
 ALL_FLAG_NAMES = (
     "address",
     "admin",

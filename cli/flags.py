@@ -4,8 +4,6 @@
 line overrides the environment, which overrides the file of -config.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 import re
@@ -42,7 +40,7 @@ class _Parser(argparse.ArgumentParser):
 
     help_text: Callable[[], str]
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:  # noqa: ARG002
         return self.help_text()
 
     def error(self, message: str) -> NoReturn:

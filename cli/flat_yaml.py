@@ -4,8 +4,6 @@ It uses only the parser's events.  So `no`, `010` and `12:30` stay as they were 
 is expanded.  Errors never quote the document, which may contain a password.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import yaml
@@ -70,7 +68,7 @@ def _events(document: str) -> Iterator[yaml.Event]:
         mark = error.problem_mark if in_block else error.context_mark or error.problem_mark
         line = mark.line + 1 if mark else 1
         raise Malformed(line, f"not valid YAML: {_SYNTAX_HINT}, and {_QUOTING_HINT}") from None
-    except (ValueError, OverflowError):  # PyYAML does not check the number in "\U00110000"
+    except ValueError, OverflowError:  # PyYAML does not check the number in "\U00110000"
         line = document.count("\n", 0, max(document.find("\\U"), 0)) + 1
         raise Malformed(line, f"not valid YAML: {_QUOTING_HINT}") from None
 

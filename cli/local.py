@@ -5,8 +5,6 @@ embedded Mesos, which behaves the same.  The scheduler is the real daemon, in it
 child processes exit with this program.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -439,7 +437,7 @@ def _fetch_status(admin_port: int) -> dict[str, Any] | None:
         connection.request("GET", "/v1/status")
         status: dict[str, Any] = json.load(connection.getresponse())
         return status
-    except (http.client.HTTPException, OSError, ValueError):
+    except http.client.HTTPException, OSError, ValueError:
         return None
     finally:
         connection.close()

@@ -1,7 +1,5 @@
 """Prints to the operator's terminal, and sets up a daemon's log."""
 
-from __future__ import annotations
-
 import json
 import logging
 import logging.handlers

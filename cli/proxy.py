@@ -1,7 +1,5 @@
 """etcd-mesos-proxy: parses the flags, and runs a Proxy."""
 
-from __future__ import annotations
-
 import os
 import threading
 from functools import partial

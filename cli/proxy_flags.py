@@ -1,7 +1,5 @@
 """The flags of etcd-mesos-proxy, which etcd-mesos-ctl check also accepts."""
 
-from __future__ import annotations
-
 import os
 
 from attrs import evolve

@@ -4,8 +4,6 @@ The adapters read renewable certificates and secrets at each use, so nothing is 
 here, and a failed reload cannot change it.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """etcd-mesos-scheduler: parses the flags, installs signal handlers, and runs a Scheduler."""
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import signal

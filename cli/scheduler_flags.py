@@ -1,7 +1,5 @@
 """Arranges and reads the scheduler's flags, which SchedulerConfig declares."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from etcdmesos import flags as f

@@ -1,7 +1,5 @@
 """Remembers how and where each flag was set, so that errors and warnings can name the place."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

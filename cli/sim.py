@@ -3,8 +3,6 @@
 Given a scheduler's configuration, it prints the report of `sim_report` instead.
 """
 
-from __future__ import annotations
-
 import gc
 import itertools
 import os
@@ -90,7 +88,7 @@ def main() -> None:
     gc.set_threshold(50_000)  # a world keeps most of its objects until it ends
     try:
         run_and_exit(PROGRAM, run)
-    except (KeyboardInterrupt, BrokenPipeError):
+    except KeyboardInterrupt, BrokenPipeError:
         sys.exit(130)
 
 

@@ -1,7 +1,5 @@
 """The report of etcd-mesos-sim on what a configuration survives: its flags and its output."""
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -3,8 +3,6 @@
 In another project it only draws the charts in `statecharts/`.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

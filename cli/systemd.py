@@ -1,7 +1,5 @@
 """Takes sockets from systemd and reports readiness, as in sd_listen_fds(3) and sd_notify(3)."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable
@@ -23,7 +21,7 @@ def take_sockets() -> list[socket.socket]:
     count = os.environ.pop("LISTEN_FDS", "0")
     try:
         return [socket.socket(fileno=_FIRST_DESCRIPTOR + index) for index in range(int(count))]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise BadUsage(
             f"LISTEN_FDS={count} is not the number of passed sockets: correct the socket unit"
         ) from None

@@ -1,7 +1,5 @@
 """Formats rows of named fields as a table with aligned columns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

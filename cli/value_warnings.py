@@ -3,8 +3,6 @@
 They depend on how a value was typed, which a config does not show.  None changes a value.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -15,8 +15,6 @@ the scheduler announces the new cluster.  To make several calls, or to stop a wa
 thread, create a `Discovery`.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Generator, Iterator, Sequence

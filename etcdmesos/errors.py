@@ -1,7 +1,5 @@
 """The exceptions for all expected errors, grouped by who has to act on them."""
 
-from __future__ import annotations
-
 
 class EtcdMesosError(Exception):
     """Base class of the errors below.  The message is one line, written for the user."""

@@ -3,12 +3,10 @@
 A setting is a field of a config class that declares its own flag, with `setting`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from attrs import AttrsInstance, evolve, field, fields_dict, frozen
 
@@ -17,9 +15,6 @@ from etcdmesos import units
 ENVIRONMENT_PREFIX = "ETCD_MESOS_"
 NONE = "none"
 """How an empty setting is shown.  Every setting that can be shown so must also accept it."""
-
-Config = TypeVar("Config", bound=AttrsInstance)
-Value = TypeVar("Value")
 
 
 # Parsers
@@ -247,7 +242,7 @@ def missing_prerequisites(
 # Settings
 
 
-def setting(
+def setting[Value](
     kind: Callable[[str], Any],
     default: Value,
     help_: str,
@@ -306,6 +301,8 @@ def with_prefix(config_class: type, prefix: str) -> tuple[Flag, ...]:
     return tuple(flag for name, flag in flags_of(config_class).items() if name.startswith(prefix))
 
 
-def to_config(config_class: type[Config], values: Mapping[str, Any]) -> Config:
+def to_config[Config: AttrsInstance](
+    config_class: type[Config], values: Mapping[str, Any]
+) -> Config:
     """Create a config from the flags that have the names of its fields.  Raises BadUsage."""
     return config_class(**{key: values[key] for key in fields_dict(config_class) if key in values})

@@ -4,8 +4,6 @@ Our code logs a constant summary, and passes the details in `extra`.  Python's o
 `extra`, so these loggers also append the details to the message.
 """
 
-from __future__ import annotations
-
 import copy
 import logging
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 It accepts the forms that people and Mesos write: 90, 30s, 1h30m, 15mins; 512, 256MB, 1.5GiB.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 Such text is decoded and truncated where it is received, and escaped where it is printed.
 """
 
-from __future__ import annotations
-
 import codecs
 
 _BYTE_ORDER_MARKS = (

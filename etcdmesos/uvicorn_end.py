@@ -1,7 +1,5 @@
 """Disconnects a uvicorn server's clients, some of which its own shutdown may leave waiting."""
 
-from __future__ import annotations
-
 import asyncio
 
 import uvicorn

@@ -3,8 +3,6 @@
 Each build writes `_version.py`, by the rule in packaging/versioning.py.
 """
 
-from __future__ import annotations
-
 SERIES = "0.2"
 """The first two numbers of the version."""
 

@@ -5,8 +5,6 @@ the one whose text is most similar.  That is a guess, so check the new rows.  Yo
 by hand: it is kept for as long as its target exists.
 """
 
-from __future__ import annotations
-
 import ast
 import math
 import re

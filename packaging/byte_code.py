@@ -27,9 +27,9 @@ from steps import ROOT, BuildError
 HASH_NOT_CHECKED = 0b01
 
 # Version 2 of marshal writes values only; later ones also write which objects happened to be shared
-# in memory, which may differ from run to run.  But Python 3.14 has code that takes version 5.
+# in memory, which may differ from run to run.  But code objects need version 5.
 VALUES_ONLY = 2
-MARSHAL_VERSION = VALUES_ONLY if sys.version_info < (3, 14) else 5
+MARSHAL_VERSION = 5
 
 WITHOUT_DOCSTRINGS = 2
 """The `optimize` level of `compile` for the standard library, whose docstrings are not needed."""

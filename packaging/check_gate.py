@@ -1,7 +1,5 @@
 """Checks that only the gate stops a member, discards data or disarms an alarm: `make check`."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterator

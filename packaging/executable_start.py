@@ -32,7 +32,7 @@ DAEMON_ENTRIES = ("etcdmesos.cli.scheduler", "etcdmesos.cli.proxy")
 """The entry modules of the programs that run for months."""
 
 
-def start(entry: str, native: "dict[str, str]") -> None:
+def start(entry: str, native: dict[str, str]) -> None:
     """Run main() of the module `entry`.
 
     `native` maps the name of each extension module to its path in the archive.
@@ -65,7 +65,7 @@ def start(entry: str, native: "dict[str, str]") -> None:
     sys.exit(main())
 
 
-def redirect_reads_to_copy(path: str) -> "Thread":
+def redirect_reads_to_copy(path: str) -> Thread:
     """Serve all later reads of the archive at `path` from a copy, because an upgrade may replace or
     overwrite the file.  Return the thread that makes the copy."""
     import tempfile
@@ -76,7 +76,7 @@ def redirect_reads_to_copy(path: str) -> "Thread":
     files: list[IO[bytes]] = [open(path, "rb")]  # noqa: SIM115 - it is read until the end
     read = zipimport._get_data  # type: ignore[attr-defined]
 
-    def read_latest(archive: str, entry: "tuple[Any, ...]") -> bytes:
+    def read_latest(archive: str, entry: tuple[Any, ...]) -> bytes:
         # The last file is the copy once that is complete, and until then the original.
         source = f"/proc/self/fd/{files[-1].fileno()}" if archive == path else archive
         content: bytes = read(source, entry)
@@ -133,7 +133,7 @@ def work_around_blocked_clone3() -> None:
 
     libc = ctypes.CDLL(None, use_errno=True)
 
-    def call(function: "Any", *arguments: int) -> int:
+    def call(function: Any, *arguments: int) -> int:
         """Call a libc function, and return errno, or 0 on success."""
         padded = (*arguments, 0, 0, 0, 0)[:5]
         return ctypes.get_errno() if function(*map(ctypes.c_ulong, padded)) == -1 else 0
@@ -166,12 +166,12 @@ class NativeModules:
     unpacked into an in-memory file, and loaded from there.
     """
 
-    def __init__(self, native: "dict[str, str]") -> None:
+    def __init__(self, native: dict[str, str]) -> None:
         self._native = native
 
     def find_spec(
         self, name: str, _path: object = None, _target: object = None
-    ) -> "ModuleSpec | None":
+    ) -> ModuleSpec | None:
         """Unpack the extension module `name` and return its spec, or None if it is not bundled."""
         if name not in self._native:
             return None
@@ -187,7 +187,7 @@ class NativeModules:
             file.write(content)
         file_name = f"/proc/self/fd/{descriptor}"
         loader = ExtensionFileLoader(name, file_name)
-        return spec_from_file_location(name, file_name, loader=loader)
+        return spec_from_file_location(name, file_name, loader=loader)  # type: ignore[arg-type]
 
 
 PREPARED = "prepared.bin"
@@ -205,7 +205,7 @@ OWN_PYTHON = "etcd-mesos-python"
 """The name of the wrapper script that starts the bundled Python, in that Python's folder."""
 
 
-def use(archive: "zipimporter", own_python: bool) -> None:
+def use(archive: zipimporter, own_python: bool) -> None:
     """Install the import finders that load modules from the precompiled code in `archive`.
 
     With `own_python`, the bundled Python is running, whose standard library is precompiled too.
@@ -220,7 +220,7 @@ def use(archive: "zipimporter", own_python: bool) -> None:
         )
 
 
-def load_prepared_file(archive: "zipimporter", name: str) -> "dict[Any, Any]":
+def load_prepared_file(archive: zipimporter, name: str) -> dict[Any, Any]:
     """Return the dictionary of precompiled code that the archive's file `name` holds.
 
     Exit if it is for another Python version.  That happens if the user passes the executable to
@@ -233,7 +233,7 @@ def load_prepared_file(archive: "zipimporter", name: str) -> "dict[Any, Any]":
     return table
 
 
-def compile_like_attrs(source: str, file_name: str, mode: str = "exec") -> "CodeType":
+def compile_like_attrs(source: str, file_name: str, mode: str = "exec") -> CodeType:
     """Compile `source` with the same flags as attrs."""
     code: CodeType = compile(source, file_name, mode, ANNOTATIONS_AS_TEXT, dont_inherit=True)
     return code
@@ -246,7 +246,7 @@ class PreparedModules:
     """
 
     def __init__(
-        self, archive: "zipimporter", base_path: str, modules: "dict[str, tuple[str, bytes]]"
+        self, archive: zipimporter, base_path: str, modules: dict[str, tuple[str, bytes]]
     ) -> None:
         self._archive = archive
         self._base_path = base_path
@@ -255,7 +255,7 @@ class PreparedModules:
 
     def find_spec(
         self, name: str, _path: object = None, _target: object = None
-    ) -> "ModuleSpec | None":
+    ) -> ModuleSpec | None:
         """Return the spec of the module `name`, or None if there is no precompiled code for it."""
         if name not in self._code:
             return None
@@ -266,10 +266,10 @@ class PreparedModules:
             spec.submodule_search_locations = [file_name.rpartition("/")[0]]
         return spec
 
-    def create_module(self, _spec: "ModuleSpec") -> None:
+    def create_module(self, _spec: ModuleSpec) -> None:
         """Return None, so that importlib creates the module in the default way."""
 
-    def exec_module(self, module: "ModuleType") -> None:
+    def exec_module(self, module: ModuleType) -> None:
         """Run a module's code, and free its memory.  A second import reads the archive."""
         code = self._code.pop(module.__name__)
         if module.__name__ == ATTRS_GENERATOR:
@@ -278,7 +278,7 @@ class PreparedModules:
             module.__dict__["compile"] = methods.code
         exec(marshal.loads(code), module.__dict__)  # noqa: S102, S302 - our own archive
 
-    def get_source(self, name: str) -> "str | None":
+    def get_source(self, name: str) -> str | None:
         """Return a module's source for tracebacks, or None for the standard library."""
         try:
             return self.get_data(self._files[name]).decode()
@@ -305,10 +305,10 @@ def without_numbers(source: str) -> str:
 class PreparedMethods:
     """Replaces compile() in attrs with a lookup of precompiled methods."""
 
-    def __init__(self, methods: "dict[tuple[str, str], bytes]") -> None:
+    def __init__(self, methods: dict[tuple[str, str], bytes]) -> None:
         self._methods = methods
 
-    def code(self, source: str, file_name: str, mode: str) -> "CodeType":
+    def code(self, source: str, file_name: str, mode: str) -> CodeType:
         """Return the precompiled code for `source`, or compile it if there is none."""
         # attrs writes a different salt into __hash__ in each process.  Any salt will do, so the
         # key omits numbers.

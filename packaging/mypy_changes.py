@@ -5,8 +5,6 @@ replace fields of the attribute in their name.  Without this plugin, mypy would 
 misspelt field and wrong type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from mypy.expandtype import expand_type_by_instance

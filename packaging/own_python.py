@@ -111,7 +111,7 @@ exec "$own/lib/{loader}" --library-path "$own/lib" "$own/bin/{python}" -X utf8 -
 
 
 def executable_header(
-    library: "Library", compiled: Iterable[Path], *, for_agents: bool, ignores_sighup: bool
+    library: Library, compiled: Iterable[Path], *, for_agents: bool, ignores_sighup: bool
 ) -> bytes:
     """Return the part of an executable before its zip: the shell script and the Python's tar.
 
@@ -133,7 +133,7 @@ def executable_header(
     return launcher.encode() + archive
 
 
-def python_files(loader: Path, library: "Library", compiled: Iterable[Path]) -> dict[str, bytes]:
+def python_files(loader: Path, library: Library, compiled: Iterable[Path]) -> dict[str, bytes]:
     """Return the bundled Python's files by name, in the order in which they are checksummed."""
     libraries = required_libraries(loader, [INTERPRETER, *library.compiled, *compiled])
     libraries |= parts_of_glibc(loader)

@@ -7,8 +7,6 @@ new failure comes from the change under test.  `fresh` draws new examples each t
 whether a planted bug is found, so it does not shrink examples.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import threading

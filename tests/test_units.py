@@ -1,7 +1,5 @@
 """Times and sizes as people and Mesos write them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

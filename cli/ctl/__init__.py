@@ -8,8 +8,6 @@ Imports take most of the time of a command.  So this module imports only what it
 arguments, and each command imports the rest.
 """
 
-from __future__ import annotations
-
 import difflib
 import os
 import sys

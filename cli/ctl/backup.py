@@ -4,8 +4,6 @@
 scheduler is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any

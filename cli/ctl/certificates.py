@@ -3,8 +3,6 @@
 These commands need the CA's files, but no scheduler.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import suppress

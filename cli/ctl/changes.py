@@ -1,7 +1,5 @@
 """etcd-mesos-ctl changes: lists the puts and deletes in the change log, which it reads itself."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shlex

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl check: tests the configuration of a scheduler or a proxy without starting it."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl close and reopen.  Both wait until the scheduler is done."""
 
-from __future__ import annotations
-
 import shlex
 
 from attrs import asdict

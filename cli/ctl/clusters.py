@@ -1,7 +1,5 @@
 """etcd-mesos-ctl clusters: lists several clusters, or checks that all have left a machine."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -119,7 +117,7 @@ def _print_list(
     if summaries:
         header, *rows = table([_row(s) for s in summaries], columns, output.width).split("\n")
         colours = [GREEN if (s.verdict or s.phase) == "healthy" else YELLOW for s in summaries]
-        lines = [Line(header, BOLD), *map(Line, rows, colours)]
+        lines = [Line(header, BOLD), *map(Line, rows, colours, strict=False)]
     output.show({"clusters": [asdict(summary) for summary in summaries]}, lines)
 
 

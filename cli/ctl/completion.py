@@ -4,8 +4,6 @@ The scripts are built from the command and flag tables.  They run the program on
 of members and backups.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

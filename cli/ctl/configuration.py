@@ -1,7 +1,5 @@
 """etcd-mesos-ctl config: shows, exports and changes the settings of a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

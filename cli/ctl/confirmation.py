@@ -3,8 +3,6 @@
 The question goes to stderr, so that it is still seen when the output is piped.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable

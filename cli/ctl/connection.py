@@ -1,7 +1,5 @@
 """Makes the client of the admin interface from the flags that every command has."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """How a command of etcd-mesos-ctl is defined.  Its code is imported only when it is needed."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Callable, Iterable
 from types import ModuleType

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl explain: what the scheduler's terms mean, and what to do about them."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections import defaultdict

@@ -4,8 +4,6 @@ A file says where a cluster is, and how to get access to it.  It never says what
 -yes, -force, -prefix and similar flags are not keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl incidents: prints a summary of each outage or member failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl init: creates the configuration, secrets and systemd units of a cluster."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The flags and the output that the commands for putting keys back share."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

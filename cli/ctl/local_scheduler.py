@@ -5,8 +5,6 @@ its address and its CA are used, never its token: a command that was meant for a
 not change a production cluster.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

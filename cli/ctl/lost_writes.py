@@ -1,8 +1,6 @@
 """etcd-mesos-ctl lost-writes: lists what a former member has that the cluster lacks, and puts the
 chosen keys back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any

@@ -3,8 +3,6 @@
 A section's address is its link from the folder docs/, such as `reference/etcd.md#the-quota`.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import posixpath
 import re

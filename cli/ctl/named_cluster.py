@@ -1,7 +1,5 @@
 """Keeps every command to the cluster that its flags, variables and -config file name."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdmesos import flags as f

@@ -1,7 +1,5 @@
 """The requests that etcd-mesos-ctl sends to a scheduler, and their progress with -wait."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdmesos import flags as f

@@ -4,8 +4,6 @@ On a terminal, lines are coloured (unless NO_COLOR is set) and wrapped; elsewher
 they are, for programs such as grep.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import shlex

@@ -4,8 +4,6 @@ The first line says whether clients can write, and the second what happens next.
 earlier version sends neither, so its phase and `why` take their place.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
@@ -308,7 +306,7 @@ def member_table(
     header, *row_texts = table(rows, columns, width).split("\n")
     with_findings = {finding["member"] for finding in status["findings"]}
     colours = [YELLOW if row["name"] in with_findings else "" for row in rows]
-    return [Line(header, BOLD), *map(Line, row_texts, colours)]
+    return [Line(header, BOLD), *map(Line, row_texts, colours, strict=False)]
 
 
 def _member_row(status: Status, member: Mapping[str, Any], now: datetime) -> dict[str, Any]:

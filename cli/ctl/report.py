@@ -1,7 +1,5 @@
 """etcd-mesos-ctl report: one file with all that helps to understand a cluster, without a secret."""
 
-from __future__ import annotations
-
 import io
 import os
 import platform
@@ -13,7 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 
-from attrs import fields_dict
+from attrs import AttrsInstance, fields_dict
 
 from etcdmesos import flags as f
 from etcdmesos.cli import config_file, scheduler_flags
@@ -169,7 +167,7 @@ def _text(settings: Settings, name: str) -> str:
     return settings[name].text if name in settings else ""
 
 
-def _config(config_class: type[f.Config], settings: Settings) -> f.Config:
+def _config[C: AttrsInstance](config_class: type[C], settings: Settings) -> C:
     """Parse only the settings of `config_class`, so that other mistakes do not matter."""
     flags = [flag for flag in KEYS if flag.key in fields_dict(config_class)]
     return f.to_config(config_class, parse_settings(flags, settings))

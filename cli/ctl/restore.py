@@ -1,7 +1,5 @@
 """etcd-mesos-ctl restore: restores the whole cluster, or some keys while the cluster serves."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

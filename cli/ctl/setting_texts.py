@@ -1,7 +1,5 @@
 """Reads the arguments of `config set` and `unset`, and writes the file of `config export`."""
 
-from __future__ import annotations
-
 import difflib
 import math
 import re

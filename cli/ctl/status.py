@@ -1,7 +1,5 @@
 """etcd-mesos-ctl status, members, endpoints, volumes, events and logs."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Mapping

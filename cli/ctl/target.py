@@ -1,11 +1,8 @@
 """The flags and the advice of the commands that read the backup target."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -21,8 +18,6 @@ from . import PROGRAM
 from .named_cluster import WrongCluster, require_names
 from .output import Values
 
-Config = TypeVar("Config", bound=RepositoryConfig)
-
 _DECLARED = f.flags_of(RepositoryConfig)
 _GROUP = "Reading backups"
 LOCATION_FLAGS = f.group(
@@ -36,7 +31,9 @@ READING_FLAGS = f.group(_GROUP, *LOCATION_FLAGS, _DECLARED["seconds"], _DECLARED
 """The flags of the commands that read a backup on this machine."""
 
 
-def repository_config(config_class: type[Config], client: Client, values: Values) -> Config:
+def repository_config[Config: RepositoryConfig](
+    config_class: type[Config], client: Client, values: Values
+) -> Config:
     """Return the config for reading backups.  Raises BadUsage.
 
     With a `backup_url`, backups are read without the scheduler, which alone knows of the last

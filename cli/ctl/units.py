@@ -1,7 +1,5 @@
 """etcd-mesos-ctl units: updates the systemd units in a folder from `init`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Warns of typed flags that a command ignores.  Variables and the file serve all commands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Generates the page of a chart in statecharts/."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

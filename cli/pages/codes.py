@@ -1,7 +1,5 @@
 """Generates docs/reference/codes.md from cluster/reason.py and advice.yaml."""
 
-from __future__ import annotations
-
 import inspect
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """Generates docs/reference/commands.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from etcdmesos.cli import ctl, local, scheduler_flags, sim

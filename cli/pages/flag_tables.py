@@ -1,7 +1,5 @@
 """Formats flags as tables in which no row appears twice."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Updates the table of operations in docs/reference/http-api.md."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import dropwhile
 from pathlib import Path

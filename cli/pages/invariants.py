@@ -1,7 +1,5 @@
 """Generates docs/internals/invariants.md."""
 
-from __future__ import annotations
-
 from etcdmesos.simulation import oracles
 from etcdmesos.simulation.invariants import Invariant
 

@@ -1,7 +1,5 @@
 """Builds pieces of Markdown."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Generates docs/reference/metrics.md."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.admin.metric_definitions import GROUPS
 from etcdmesos.adapters.http.prometheus import PREFIX
 from etcdmesos.adapters.proxy.metrics import GROUP as PROXY_GROUP

@@ -1,7 +1,5 @@
 """Lists the programs, and generates cli/flag_names.py from their flags."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdmesos.cli import ctl, executor, local, proxy_flags, scheduler_flags, sim
@@ -31,8 +29,6 @@ def flag_names() -> str:
     lines = [f'    "{name}",' for name in sorted({*names, "token"})]
     header = [
         '"""Generated from the flags of all programs by `make statecharts`."""',
-        "",
-        "from __future__ import annotations",
         "",
         "ALL_FLAG_NAMES = (",
     ]

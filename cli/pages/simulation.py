@@ -1,7 +1,5 @@
 """Generates docs/library/simulation-reference.md from the docstrings of faults and options."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from enum import Enum

@@ -9,8 +9,6 @@ release with those arguments required.  The record's constructors, whose fields 
 are always wrapped.
 """
 
-from __future__ import annotations
-
 import importlib
 import importlib.machinery
 import sys

@@ -4,8 +4,6 @@
 module, add it to the other tables by hand.  `old_names.py` installs the aliases.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 MODULES: Mapping[str, str] = {

@@ -3,8 +3,6 @@
 They reach it through the aliases in `released_names.NAMES`.  Nothing else may import it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
 

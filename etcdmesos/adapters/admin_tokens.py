@@ -3,8 +3,6 @@
 The operator creates them, because all schedulers of a cluster share them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import secrets

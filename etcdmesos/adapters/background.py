@@ -1,16 +1,11 @@
 """Runs a call that may hang.  Unlike with a thread pool, the process can exit meanwhile."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def run_in_thread(function: Callable[[], T], name: str) -> Future[T]:
+def run_in_thread[T](function: Callable[[], T], name: str) -> Future[T]:
     """Call `function` on a new daemon thread, and return a future for its result."""
     outcome = Future[T]()
 

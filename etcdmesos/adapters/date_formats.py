@@ -3,8 +3,6 @@
 The standard library's parsers guess where they should refuse: they ignore PM or an unknown zone.
 """
 
-from __future__ import annotations
-
 import re
 import time
 

@@ -1,7 +1,5 @@
 """Creates files that exist only in memory."""
 
-from __future__ import annotations
-
 import os
 
 _CLOSE_ON_EXEC = 1

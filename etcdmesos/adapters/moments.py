@@ -1,7 +1,5 @@
 """Parses a point in time from the command line: a revision, a time, a relative time or `end`."""
 
-from __future__ import annotations
-
 import re
 import time
 from contextlib import suppress

@@ -7,7 +7,7 @@ def exists(path: os.PathLike[str]) -> bool:
     """Raises OSError if that is unknown.  Since Python 3.14, `Path.exists` returns False then."""
     try:
         os.stat(path)
-    except (FileNotFoundError, NotADirectoryError, ValueError):
+    except FileNotFoundError, NotADirectoryError, ValueError:
         return False
     return True
 

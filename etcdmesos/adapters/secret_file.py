@@ -1,12 +1,9 @@
 """Reads secrets from files.  They are never passed as arguments, and no error shows them."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
@@ -14,8 +11,6 @@ from etcdmesos.untrusted_text import decode_text_file
 
 log = get_logger(__name__)
 
-T = TypeVar("T")
-U = TypeVar("U")
 
 COMMENT = "#"
 
@@ -84,7 +79,7 @@ def _secret_in_json(document: dict[str, object], principal: str) -> str:
     return ""
 
 
-class SecretFile(Generic[T]):
+class SecretFile[T]:
     """A file that a daemon reads again whenever it needs the secret.  Safe to use from any thread.
 
     A pipe is read only once.
@@ -113,7 +108,7 @@ class SecretFile(Generic[T]):
         self._problem = ""
         return secret
 
-    def _reread(self, read: Callable[[], U]) -> U:
+    def _reread[U](self, read: Callable[[], U]) -> U:
         """Call `read`, unless the secret's path is no longer a regular file.  Raises BadUsage."""
         if os.path.exists(self._path) and not os.path.isfile(self._path):  # a pipe would block
             raise BadUsage(f"-{self._flag}={self._path}: is no longer a regular file")

@@ -3,8 +3,6 @@
 Only one segment is in memory at a time.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 

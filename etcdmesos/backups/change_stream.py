@@ -4,8 +4,6 @@ The stream is a series of segments, each with its own hash.  A header before eac
 revisions and its length.  Neither side holds more than one segment in memory.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 

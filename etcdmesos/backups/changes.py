@@ -5,8 +5,6 @@ revisions, then the SHA-256 of both.  The file name gives the revisions and time
 covers, so a listing is enough to plan a restore.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re
@@ -232,7 +230,7 @@ def decode(data: bytes, cluster_id: str, extent: Extent) -> Segment:
             awaits_ttls=int(header.get("awaits_ttls", 0)),
             clock_step=ClockStep(*map(float, clock_step)) if clock_step else None,
         )
-    except (ValueError, KeyError, TypeError, OverflowError, RecursionError, struct.error):
+    except ValueError, KeyError, TypeError, OverflowError, RecursionError, struct.error:
         raise BadSegment("is damaged: it cannot be read") from None
 
 

@@ -3,8 +3,6 @@
 The result has its own file next to the backup, because a manifest never changes.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -98,6 +96,6 @@ def decode(data: bytes, backup: str) -> Drill | None:
     """
     try:
         drill = _converter.structure(json.loads(data), Drill)
-    except (ValueError, TypeError, RecursionError, cattrs.BaseValidationError):
+    except ValueError, TypeError, RecursionError, cattrs.BaseValidationError:
         return None
     return drill if drill.backup == backup else None

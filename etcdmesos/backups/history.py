@@ -4,8 +4,6 @@ A run is a series of segments without a gap, described by one Extent.  A window 
 that can be restored, because a backup lies within the run.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate

@@ -3,8 +3,6 @@
 It is only a cache.  The copies are verbatim, so they keep the fields of later versions.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import zlib
@@ -32,5 +30,5 @@ def decode(data: bytes) -> dict[str, bytes]:
         if not stream.eof or document["format"] != FORMAT:
             return {}
         return {name: text.encode("latin-1") for name, text in document["files"].items()}
-    except (zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except zlib.error, ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return {}

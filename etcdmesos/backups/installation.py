@@ -1,7 +1,5 @@
 """The backups of one installation (one framework ID), indexed so that queries need no search."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_in

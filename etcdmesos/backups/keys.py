@@ -4,12 +4,10 @@ Both sides are streams that are sorted by key.  They are never held in memory, b
 millions of keys.
 """
 
-from __future__ import annotations
-
 import enum
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any, AnyStr
+from typing import Any
 
 from attrs import Factory, define, field, frozen
 
@@ -262,7 +260,7 @@ def batches(
         yield batch
 
 
-def common_prefix(keys: Collection[AnyStr]) -> AnyStr:
+def common_prefix[S: (str, bytes)](keys: Collection[S]) -> S:
     """Return the longest prefix of all `keys`, which must not be empty."""
     first, last = min(keys), max(keys)
     length = next((i for i in range(len(first)) if first[i] != last[i]), len(first))

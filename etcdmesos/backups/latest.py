@@ -5,8 +5,6 @@ an installation is ruled out only for one of the reasons below.  If several rema
 ambiguous.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

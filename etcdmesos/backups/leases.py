@@ -3,8 +3,6 @@
 Applications keep their locks and the results of their elections in such keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from etcdmesos.backups.keys import (

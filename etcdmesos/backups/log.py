@@ -4,8 +4,6 @@ Segments may overlap, be damaged or be missing.  A restore must never skip a rev
 revision that cannot be read raises LogBroken.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple, Protocol
@@ -330,7 +328,7 @@ class Log:
         for ref in choices:
             try:
                 yield self.read(ref)
-            except (BadSegment, NoKey):
+            except BadSegment, NoKey:
                 continue  # `revisions` reports the error if a restore needs this segment.
 
     def _headers_of(self, choices: Iterable[SegmentRef]) -> Iterator[Segment]:

@@ -5,8 +5,6 @@ behind, so the neighbouring folders are listed too.  An orphan, which is a folde
 missing or damaged, counts as a part of the previous backup's folder.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence

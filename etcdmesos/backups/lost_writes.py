@@ -5,8 +5,6 @@ has written since has a higher revision.  Only the current keys are compared, so
 whether either has compacted its history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from attrs import frozen

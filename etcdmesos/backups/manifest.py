@@ -5,8 +5,6 @@ name gives its time, framework, generation and scheduler epoch.  A file with any
 listed, read or deleted.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """The moment that a cluster is restored to."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.units import as_unix_time, iso, iso_ms

@@ -5,8 +5,6 @@ segment is an error until the request says to skip it, and an ambiguous request 
 the only place that chooses what to restore.  `adapters/backups/rebuild.py` carries out the plan.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple

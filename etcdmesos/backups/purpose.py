@@ -1,7 +1,5 @@
 """Why a backup was taken, and whether it undoes a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

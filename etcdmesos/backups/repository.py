@@ -3,8 +3,6 @@
 The view does no I/O of its own.  `plan.py` chooses what to restore from it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Collection, Iterable, Sequence

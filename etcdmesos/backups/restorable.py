@@ -1,9 +1,6 @@
 """Check that the newest moment can be restored: its segments exist, and its keys are right."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
-from typing import TypeVar
 
 from attrs import frozen
 
@@ -11,8 +8,6 @@ from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.history import gapless_extent_at, last_reachable_revision
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.plan import Plan
-
-T = TypeVar("T")
 
 
 @frozen
@@ -71,7 +66,7 @@ def has_lost_segments(extents: Sequence[Extent], base: Manifest, stored: Extent 
     return run is None or (run.last, run.until) < (stored.last, stored.until)
 
 
-def round_robin(items: Sequence[T], turn: int, count: int) -> list[T]:
+def round_robin[T](items: Sequence[T], turn: int, count: int) -> list[T]:
     """Return up to `count` of the `items`, round robin: each turn continues after the last one."""
     start = turn * count
     return [items[(start + offset) % len(items)] for offset in range(min(count, len(items)))]

@@ -6,8 +6,6 @@ moment.
 Buckets that are not in the table come from the backup.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Mapping
 from typing import NamedTuple

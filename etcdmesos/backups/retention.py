@@ -6,8 +6,6 @@ A count or an age promises a restorable period.  The log is stored with the back
 is kept from the intact snapshot that the period's first moment needs.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping
 

@@ -3,8 +3,6 @@
 This module only parses the source.  The adapters find and read the backup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """The part of a change log that may be wrong, because it may come from a corrupt member."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.backups.changes import Extent

@@ -5,8 +5,6 @@ restore begins a timeline, within which a revision always means the same data.  
 one framework ID, with all its timelines.  Its owner is the framework's name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Any

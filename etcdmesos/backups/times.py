@@ -3,8 +3,6 @@
 Such a jump is called a step; see `ClockStep`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from etcdmesos.backups.changes import Extent, Segment

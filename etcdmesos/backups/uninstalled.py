@@ -4,8 +4,6 @@ It is named after the framework's last backup, so a listing is enough to read it
 framework may still be running.  Its next backup then cancels the marker, and no file is deleted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, backup_name_of_file, is_newer, origin_in

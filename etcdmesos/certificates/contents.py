@@ -4,8 +4,6 @@ Our certificates have no common name unless one is requested.  etcd treats a com
 of one of its users, and its JSON gateway and grpc-proxy reject clients that present one.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import ipaddress

@@ -1,7 +1,5 @@
 """Describes when the certificates that a running member uses expire."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 

@@ -6,8 +6,6 @@ log cannot continue.  The base is the backup whose folder receives the segments.
 part of the log in the scheduler's memory.
 """
 
-from __future__ import annotations
-
 import math
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The model, commands and events of the follower, which writes the change log."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,5 @@
 """`Client` reads a cluster's status, and requests operations from its scheduler."""
 
-from __future__ import annotations
-
 import math
 from contextlib import ExitStack, closing
 from functools import partial

@@ -1,7 +1,5 @@
 """Lists backups, and verifies them on this machine."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

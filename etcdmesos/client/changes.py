@@ -1,7 +1,5 @@
 """Reads the puts and deletes of a period from the change log at the backup target."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Waits until a cluster is closed or reopened, and says how another site can restore it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """Summarises a cluster for its row in the list of clusters."""
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.client.clusters import Cluster

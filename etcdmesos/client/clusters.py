@@ -3,8 +3,6 @@
 All schedulers are asked at the same time, and none gets a token.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Every request except a stream ends within SECONDS, however slowly the response arrives.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import math
@@ -349,7 +347,7 @@ class Connection:
             if standby.startswith(f"{HTTPS}://"):
                 leader = f"{HTTPS}://{leader}"
             stats = self._stats(leader, LEADER_SECONDS)
-        except (ValueError, NoAnswer, Refused):
+        except ValueError, NoAnswer, Refused:
             return None
         return (leader, stats) if stats["role"] == LEADER else None
 
@@ -459,7 +457,7 @@ def _error_detail(body: bytes) -> str:
     try:
         problem = json.loads(body)
         return str(problem["detail"]) if {"title", "status", "detail"} <= problem.keys() else ""
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         return ""
 
 

@@ -4,8 +4,6 @@ Each function yields a file's name, and a function that reads it or raises EtcdM
 file before you ask for the next one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable

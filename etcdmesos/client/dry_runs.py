@@ -1,7 +1,5 @@
 """Asks the scheduler what an operation would do."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """The errors of the client library.  Invalid arguments raise BadUsage instead."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdmesos.errors import EtcdMesosError

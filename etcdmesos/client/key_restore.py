@@ -3,8 +3,6 @@
 This process reads the backup and writes to the members, as etcdctl would.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager

@@ -4,8 +4,6 @@ The restore itself needs only etcd.  If neither can be requested, it therefore c
 warning.  It stops if a backup was requested and did not succeed.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Any, Self
 

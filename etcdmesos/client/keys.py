@@ -1,7 +1,5 @@
 """What key restores and lost writes share: access to etcd, the snapshot, and the result."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable, Iterator

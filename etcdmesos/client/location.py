@@ -1,7 +1,5 @@
 """Finds out where backups are stored: from the config, a backup's URL, or the scheduler."""
 
-from __future__ import annotations
-
 from urllib.parse import unquote
 
 from attrs import evolve, field, frozen

@@ -1,7 +1,5 @@
 """Waits for the scheduler to store the last seconds of the change log."""
 
-from __future__ import annotations
-
 import time
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 This process reads the former member's snapshot and writes to the cluster, as etcdctl would.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ The master and every cluster's scheduler must agree.  Only the master knows all 
 scheduler knows that a stopped member is about to restart with the data in its sandbox.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 

@@ -1,7 +1,5 @@
 """Reads the frameworks and agents from the leading Mesos master, for an operator's commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Waits for an operation that the scheduler has accepted, or for a healthy cluster."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable

@@ -7,8 +7,6 @@ and move-out always apply, because they wait for something other than the end.
 An argument named `before` is the last status before the request.
 """
 
-from __future__ import annotations
-
 import math
 import shlex
 import time

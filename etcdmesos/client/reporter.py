@@ -1,7 +1,5 @@
 """Receives the progress and the warnings of the client library."""
 
-from __future__ import annotations
-
 from etcdmesos.loggers import get_logger
 from etcdmesos.untrusted_text import printable
 

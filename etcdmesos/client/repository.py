@@ -1,7 +1,5 @@
 """Reads the backup target from this machine, and rebuilds the snapshot of a moment."""
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Restores a whole cluster.  The scheduler does the work, and this module follows it."""
 
-from __future__ import annotations
-
 import math
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Requests a change of the cluster's settings, and finds out its result if the answer is lost."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import suppress

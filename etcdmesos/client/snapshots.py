@@ -1,7 +1,5 @@
 """Provides the snapshot that keys are read from, as a verified plaintext file on this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

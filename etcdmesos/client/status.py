@@ -1,7 +1,5 @@
 """A typed view of a cluster's status."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

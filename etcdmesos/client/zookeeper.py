@@ -4,8 +4,6 @@ The addresses are next to the cluster's record, so a user who can change them ca
 record.  They are therefore trusted with the token, like addresses that the caller supplies.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress
@@ -155,7 +153,7 @@ class ZooKeeperSchedulers:
         try:
             data, _ = self._read(lambda client: client.get_async(node))
             return normalize_addresses(json.loads(data)["admin"])
-        except (NoNodeError, ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except NoNodeError, ValueError, TypeError, KeyError, AttributeError, RecursionError:
             return ""
 
     def _read(self, request: Callable[[KazooClient], Any]) -> Any:

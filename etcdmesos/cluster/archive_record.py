@@ -3,8 +3,6 @@
 The record is renamed, not deleted, and only at the operator's request.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.state.commands import PutRecordAside
 from etcdmesos.cluster.state.model import Context

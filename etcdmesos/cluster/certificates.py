@@ -5,8 +5,6 @@ names and addresses are taken from the record of the member whose task it runs. 
 queued: an executor that gets no answer asks again.
 """
 
-from __future__ import annotations
-
 from etcdmesos.certificates.contents import (
     MIN_RENEWAL_INTERVAL_SECONDS,
     RENEW_AFTER_SHARE,

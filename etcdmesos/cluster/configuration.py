@@ -9,8 +9,6 @@ the protections until an operator accepts weaker ones.  A takeover, the `config`
 `resize` all change them here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from attrs import evolve

@@ -4,8 +4,6 @@ To reconcile a task is to ask the master for its current state.  None of this ch
 so it is safe while the scheduler knows too little to do anything else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from attrs import evolve

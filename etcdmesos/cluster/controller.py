@@ -4,8 +4,6 @@
 `statemachine/controller.py`, which runs each event through the chart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import cast
 

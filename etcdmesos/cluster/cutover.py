@@ -4,8 +4,6 @@ From then on clients are sent to the seed, and missing members are added as usua
 the history entry, and handle the tasks of the former cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

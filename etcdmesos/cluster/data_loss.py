@@ -3,8 +3,6 @@
 Each possible loss is reported as a finding until an operator acknowledges it.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import CompletedReseed

@@ -4,10 +4,8 @@ A planner examines the whole model and makes a decision, which is an event of it
 says in which stages that event is allowed, which stage follows, and which actions record it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import Factory, evolve, frozen
 
@@ -17,8 +15,6 @@ from etcdmesos.statemachine.chart import Chart, Fired
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.step import Event
 from etcdmesos.statemachine.triggers import event_name
-
-ContextT = TypeVar("ContextT")
 
 NONE = "none"
 """A chart is in this stage while the record has no such operation."""
@@ -42,7 +38,7 @@ class NotYet:
 
 
 @frozen
-class Machine(Generic[ContextT]):
+class Machine[ContextT]:
     """A chart in `statecharts/`, with its conditions and actions.  It is loaded on first use."""
 
     name: str

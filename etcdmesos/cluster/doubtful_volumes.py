@@ -5,8 +5,6 @@ An agent that has lost its state offers its disks as free, whatever is on them. 
 mounted in another order.  Only an executor can see what a disk holds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from attrs import evolve

@@ -19,10 +19,8 @@ This module does no I/O: `Election.poll` yields requests, and an adapter sends b
 responses.  The election only posts events, and the controller decides what follows from them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, frozen
 
@@ -35,8 +33,6 @@ from etcdmesos.cluster.state.events import (
 )
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.ports import Clock, Post
-
-T = TypeVar("T")
 
 _POLLS_PER_SESSION_TIMEOUT = 6
 _SEQUENCE_DIGITS = 10
@@ -77,7 +73,7 @@ class RequestRejected(EtcdMesosError):
 
 
 ElectionRequest = ListContenders | ReadSession | ReadSchedulerName | JoinQueue
-RequestGenerator = Generator[ElectionRequest, Any, T]
+type RequestGenerator[T] = Generator[ElectionRequest, Any, T]
 """This generator yields requests, and is sent their responses.  If a request fails, the adapter
 throws an EtcdMesosError into it."""
 

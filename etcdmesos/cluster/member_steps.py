@@ -3,8 +3,6 @@
 No other code changes the step of a member that is in the record.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from attrs import evolve

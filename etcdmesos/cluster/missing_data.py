@@ -4,8 +4,6 @@ The data may still appear, because an agent can start before its disk is mounted
 task that is launched on the member's data, and exits at once if the data is still missing.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterator
 

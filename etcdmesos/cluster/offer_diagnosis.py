@@ -1,7 +1,5 @@
 """This module finds out why agents cannot take a new member, and words each reason."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from attrs import evolve

@@ -4,8 +4,6 @@ Other frameworks cannot use an offer that this scheduler holds.  So it declines 
 does not need, holds none for long, and suppresses offers while it needs none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from attrs import evolve

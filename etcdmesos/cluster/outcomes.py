@@ -4,8 +4,6 @@ A command that reads something, such as a probe, reports its success with an eve
 `observe/` handles.  Only its failure arrives here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """These chart actions end a pause.  `requests/pause.py` handles the operator's requests."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Context
 
 

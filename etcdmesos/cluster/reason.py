@@ -4,12 +4,10 @@ Functions that make a decision return a `Reason`, and `str()` turns it into the 
 appear in /stats, /events and /metrics and never change.  The texts are for people and may change.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import frozen
 
@@ -978,7 +976,7 @@ class Code(enum.Enum):
         return self.name.lower()
 
 
-Detail: TypeAlias = "str | float | tuple[str, ...] | tuple[Reason, ...]"
+type Detail = str | float | tuple[str, ...] | tuple[Reason, ...]
 
 
 @frozen(init=False)

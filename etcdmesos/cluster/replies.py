@@ -1,7 +1,5 @@
 """Answers to operators' requests, and the preconditions that many requests share."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from typing import Any

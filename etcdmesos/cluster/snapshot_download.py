@@ -4,8 +4,6 @@ The URL gives access to all of etcd's data.  It is therefore created only when i
 revoked right afterwards.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.quota import quota_of

@@ -4,8 +4,6 @@ Another scheduler must be able to continue at any point.  So the operator's requ
 the first task is killed, and the result of each step is visible in Mesos or in the record store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

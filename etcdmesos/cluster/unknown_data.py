@@ -1,7 +1,5 @@
 """Data that the record does not describe becomes a leftover, so it is read before its release."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.record import (

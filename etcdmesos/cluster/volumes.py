@@ -5,8 +5,6 @@ can be destroyed only while its agent offers it, so it stays in `Record.former_v
 known to be gone.  The gate decides whether its data may be discarded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Chooses the address that the scheduler listens on, and the one that it advertises."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 
 from attrs import frozen

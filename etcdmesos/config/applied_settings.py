@@ -3,8 +3,6 @@
 The functions that return a config raise BadUsage if a scheduler would not accept it.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """What the scheduler needs for backups and restores: the target, the keys and the settings."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import Self

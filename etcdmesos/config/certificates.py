@@ -3,8 +3,6 @@
 `adapters.certificates.authority` is imported only where a CA is used, because that is slow.
 """
 
-from __future__ import annotations
-
 import socket
 from datetime import UTC, datetime
 from functools import partial

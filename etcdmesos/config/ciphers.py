@@ -1,7 +1,5 @@
 """Whether members with TLS can use the cipher suites in their etcd options."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 _USABLE_PREFIX = "TLS_ECDHE_ECDSA_"

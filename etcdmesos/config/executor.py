@@ -1,7 +1,5 @@
 """The executor's settings: its flags, and the variables that its Mesos agent sets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

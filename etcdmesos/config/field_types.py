@@ -1,7 +1,5 @@
 """Checks a config's values against its fields' declarations, as they may not come from flags."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from typing import Any, Literal, get_args, get_origin

@@ -1,7 +1,5 @@
 """The settings that name a cluster, and that give access to its Mesos master and to ZooKeeper."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Self

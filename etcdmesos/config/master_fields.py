@@ -4,8 +4,6 @@ They are apart from its checks, so that a program can list their flags without i
 for Mesos and ZooKeeper.
 """
 
-from __future__ import annotations
-
 from attrs import field, frozen
 
 from etcdmesos import flags as f

@@ -1,7 +1,5 @@
 """Finds and tests the programs that agents fetch: the executor, etcd, and etcd's restore tool."""
 
-from __future__ import annotations
-
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The proxy's settings, and what both the proxy and `etcd-mesos-ctl check` make of them."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The scheduler's own settings, and the rules that involve several settings."""
 
-from __future__ import annotations
-
 import ipaddress
 
 from attrs import frozen

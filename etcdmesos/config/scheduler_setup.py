@@ -1,7 +1,5 @@
 """Reads the files that a SchedulerConfig names, and derives the controller's settings."""
 
-from __future__ import annotations
-
 import contextlib
 import getpass
 import os
@@ -154,7 +152,7 @@ def _current_user() -> str:
         return pwd.getpwuid(os.getuid()).pw_name
     try:
         return getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         raise BadUsage(
             f"-mesos-user is missing: this process runs as user {os.getuid()}, which has no name, "
             "and Mesos needs a user name to run tasks"

@@ -1,7 +1,5 @@
 """Warnings about scheduler settings that are allowed, but probably not intended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Keeps the secrets that a config refers to private."""
 
-from __future__ import annotations
-
 import re
 import stat
 from contextlib import suppress

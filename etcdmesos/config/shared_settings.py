@@ -1,7 +1,5 @@
 """The settings that should be the same on all schedulers of a cluster, as they are published."""
 
-from __future__ import annotations
-
 from attrs import asdict
 
 from etcdmesos.backups.source import redact_source

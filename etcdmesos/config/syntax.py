@@ -3,8 +3,6 @@
 Each function returns its argument in the standard form, or raises ValueError.
 """
 
-from __future__ import annotations
-
 import re
 
 from etcdmesos.backups.manifest import is_backup_name, is_origin

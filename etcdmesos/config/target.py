@@ -1,7 +1,5 @@
 """The settings that give access to backups: the target, credentials, and private keys."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The three files that a TLS client needs: the CA, and optionally a certificate and its key."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.errors import BadUsage
 

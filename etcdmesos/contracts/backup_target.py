@@ -1,7 +1,5 @@
 """The behaviour that the scheduler requires of a backup target."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The behaviour that the scheduler requires of a record store."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

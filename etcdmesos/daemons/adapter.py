@@ -1,7 +1,5 @@
 """How a program replaces or wraps the ports of a daemon."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from typing import Any, Protocol
 

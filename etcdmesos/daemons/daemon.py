@@ -1,7 +1,5 @@
 """The life cycle that the scheduler, the executor and the proxy share."""
 
-from __future__ import annotations
-
 import math
 import threading
 import time

@@ -1,7 +1,5 @@
 """The executor: connects the controller in `etcdmesos.executor` to its adapters."""
 
-from __future__ import annotations
-
 import logging
 import os
 import time

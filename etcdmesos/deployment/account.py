@@ -1,7 +1,5 @@
 """The user account that the services run as."""
 
-from __future__ import annotations
-
 import os
 import pwd
 import subprocess
@@ -54,7 +52,7 @@ class Account:
         """Return the owner of `path`, or None if there is no such file or account."""
         try:
             entry = pwd.getpwuid(os.stat(path).st_uid)
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return None
         return cls(entry.pw_name, entry.pw_uid, entry.pw_gid)
 

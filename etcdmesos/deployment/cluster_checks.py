@@ -1,8 +1,6 @@
 """Compares a scheduler's config with the cluster that exists.  A difference raises Problem, unless
 the manual has a procedure for it, as for a new role, principal, CA or target: that is a warning."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider

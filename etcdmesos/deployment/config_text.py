@@ -1,7 +1,5 @@
 """Formats settings as a commented file for -config."""
 
-from __future__ import annotations
-
 import math
 import textwrap
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Creates the folder that has everything for the schedulers and proxies of one cluster."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The checks of a scheduler's own machine.  Each returns what it has verified, or raises."""
 
-from __future__ import annotations
-
 import json
 import os
 import tempfile

@@ -1,7 +1,5 @@
 """Creates files and folders with exact modes, and removes them all if anything fails."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Decides the settings and secrets of a new cluster.  `folder` writes them."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

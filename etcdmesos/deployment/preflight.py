@@ -3,8 +3,6 @@
 No check subscribes to Mesos, joins the election or saves the record, so a cluster may be running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from datetime import UTC, datetime

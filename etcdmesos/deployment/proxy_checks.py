@@ -3,8 +3,6 @@
 The checks only read, and need no files but the proxy's.  The proxy may be running.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Runs checks side by side, and turns each into one result whatever happens to it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence

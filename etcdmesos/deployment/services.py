@@ -1,7 +1,5 @@
 """Derives the systemd units in a cluster's folder from the settings of its daemons."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 The package's build runs this file without any dependencies, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Numbers are in the byte order of the machine that wrote them: little endian wher
 A page is passed around as its bytes, with its header and its overflow pages.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
@@ -160,7 +158,7 @@ def leaf_body(parts: Sequence[bytes], flags: int = 0) -> bytes:
     name_offsets = part_offsets[::2]
     # Fill the table of LEAF elements by column, because a loop over them takes twice as long.
     table = [flags, 0, 0, 0] * entry_count
-    table[1::4] = map(sub, name_offsets, element_offsets)  # distances to the names
+    table[1::4] = map(sub, name_offsets, element_offsets, strict=False)  # distances to the names
     table[2::4] = sizes[::2]  # sizes of the names
     table[3::4] = sizes[1::2]  # sizes of the values
     return struct.pack(f"<{len(table)}I", *table) + b"".join(parts)

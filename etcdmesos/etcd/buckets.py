@@ -1,7 +1,5 @@
 """The names of the buckets in etcd's database, and the formats of their entries."""
 
-from __future__ import annotations
-
 import struct
 
 from etcdmesos.etcd.bbolt import damaged_file_error

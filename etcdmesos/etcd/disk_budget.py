@@ -4,8 +4,6 @@ The default quota, the checks at start-up, the finding and the executor all use 
 sizes are in bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Self
 

@@ -1,7 +1,5 @@
 """Classifies etcd's error messages, and finds in etcd's log why it exited."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping
@@ -134,7 +132,7 @@ def _parse_log_entry(line: str) -> Mapping[str, Any] | None:
                 **{name: json.loads(text) for name, text in _LOG_FIELDS.findall(line)},
             }
         entry = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return entry if isinstance(entry, dict) and "msg" in entry else None
 

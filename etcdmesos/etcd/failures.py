@@ -1,7 +1,5 @@
 """Tells what a failed call to a member proves, from the type of its error."""
 
-from __future__ import annotations
-
 import enum
 import re
 

@@ -1,7 +1,5 @@
 """Hashes of the members' data (etcd's HashKV), and what a comparison of them shows."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Set

@@ -1,7 +1,5 @@
 """The quota that follows from the flags for a member's disk, and the checks of those flags."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

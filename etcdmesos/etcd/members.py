@@ -1,7 +1,5 @@
 """Data types for a member's status and etcd's member list, and helpers for URLs and TLS options."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from itertools import islice

@@ -1,7 +1,5 @@
 """The options that an operator passes on to etcd."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

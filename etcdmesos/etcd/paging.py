@@ -6,8 +6,6 @@ without warning, so a page must have few keys.  To save round trips, many pages 
 once, which requires a guess where each begins.  A wrong guess costs a request, but never a key.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, pairwise, takewhile
@@ -70,7 +68,9 @@ def _extrapolate(keys: Sequence[bytes], share: float) -> Iterator[bytes]:
 
     A key is read as a number whose digits are the bytes in which `keys` differ, such as 0 to 9.
     """
-    shared = sum(takewhile(bool, map(eq, keys[0], keys[-1])))  # the length of the common prefix
+    shared = sum(
+        takewhile(bool, map(eq, keys[0], keys[-1], strict=False))
+    )  # the length of the common prefix
     end = shared + _GUESSED_BYTES
     digits = bytes(sorted({byte for key in keys for byte in key[shared:end]}))
     # Include the shared digits just before, so that order-0099 is followed by order-0100.

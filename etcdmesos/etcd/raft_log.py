@@ -5,8 +5,6 @@ So the entries above its commit index, the log's tail, may be acknowledged write
 be proposals that a later leader has replaced by other writes with the same revisions.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 

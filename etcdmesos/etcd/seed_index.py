@@ -6,8 +6,6 @@ so requests with a token of an earlier cluster would hang, and the client would 
 A seed therefore starts above the index of every earlier cluster, and refuses old tokens at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 _ENTRIES_PER_SECOND = 1_000_000

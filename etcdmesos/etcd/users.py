@@ -17,7 +17,7 @@ class Users(NamedTuple):
         """Return whether both the auth revision and the state of authentication are known."""
         return self.revision > 0 and self.enabled is not None
 
-    def differs_from(self, other: "Users") -> bool:
+    def differs_from(self, other: Users) -> bool:
         """Return whether the two states differ in a field that is known for both.
 
         An unknown revision is 0, and an unknown `enabled` is None.

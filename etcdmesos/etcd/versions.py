@@ -1,7 +1,5 @@
 """etcd's version numbers, and which version has which option."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

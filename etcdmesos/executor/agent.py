@@ -5,8 +5,6 @@ with the last reported ones, and a difference causes an update.  An update is ke
 the agent acknowledges it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import math

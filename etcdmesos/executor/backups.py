@@ -6,8 +6,6 @@ does not need etcd, and fails when the task stops.  A scheduler that misses a re
 command, and gets the current state.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -5,8 +5,6 @@ that.  Mesos may lose a message, and there may be no scheduler for days, so the 
 request until it gets an answer.
 """
 
-from __future__ import annotations
-
 from etcdmesos.etcd.failures import FailureKind, failure_kind
 from etcdmesos.executor.commands import (
     InstallCertificate,

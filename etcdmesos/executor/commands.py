@@ -3,8 +3,6 @@
 Each command completes with exactly one event (see `ports.CommandPort`).
 """
 
-from __future__ import annotations
-
 from attrs import field, frozen
 
 from etcdmesos.etcd.raft_log import Tail

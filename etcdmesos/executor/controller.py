@@ -4,8 +4,6 @@ Only a step changes the model.  `statemachine/controller.py` describes how an ev
 the chart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import evolve

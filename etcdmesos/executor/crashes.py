@@ -11,8 +11,6 @@ releases the data.
 - An executor without data fails its task after a few restarts, so the scheduler can try elsewhere.
 """
 
-from __future__ import annotations
-
 from etcdmesos.etcd.errors import is_damage_error, last_error_in_log
 from etcdmesos.executor.events import CommandFailed, EtcdExited
 from etcdmesos.executor.model import Context, Crashes, Outage, Process

@@ -10,8 +10,6 @@ All members hold the same log, so they take turns.  They do not ask the schedule
 down, because the memory can fill within seconds.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.etcd.disk_budget import LOG_FILE_BYTES

@@ -3,8 +3,6 @@
 Nothing here makes decisions.  Those are in the chart's conditions and actions.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import Any, NamedTuple, Self
 

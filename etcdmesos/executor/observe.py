@@ -1,7 +1,5 @@
 """Actions that apply events and command results to the model.  They send no commands."""
 
-from __future__ import annotations
-
 import json
 
 from attrs import evolve
@@ -142,7 +140,7 @@ def _disk_limit_bytes(task_info: str) -> int:
         volumes = [disk for disk in disks if "persistence" in disk.get("disk", {})]
         mebibytes = sum(disk["scalar"]["value"] for disk in volumes or disks)
         return int(mebibytes * 1024 * 1024)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return 0
 
 

@@ -5,8 +5,6 @@ in `holding.py` and `snapshots.py` carry it out.  Commands may arrive late, twic
 so the effect of each depends on the record's generation and on what was already done in it.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.executor.backups import handle_backup_command

@@ -4,8 +4,6 @@ Each `plan_...` action runs after every event and looks only at the model.  At m
 at a time, so a new process starts only after the previous one has been reaped.
 """
 
-from __future__ import annotations
-
 import signal
 from itertools import takewhile
 

@@ -3,8 +3,6 @@
 The executor has its own table, so that a rename in another program needs no rollout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 CHART_FUNCTIONS: Mapping[str, str] = {

@@ -1,7 +1,5 @@
 """The executor's settings, and its timeouts and retry limits.  Times are in seconds."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.protocol.orders import Tool

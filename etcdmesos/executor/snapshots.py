@@ -6,8 +6,6 @@ sets the member's data aside, and restores the chosen snapshot in its place.  et
 the only member of a new cluster, with the same name and peer URL.  `holding.py` undoes a seed.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.etcd.raft_log import Tail

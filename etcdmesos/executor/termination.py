@@ -3,8 +3,6 @@
 `agent.py` sends the final status update, but only after etcd has been reaped.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.errors import EtcdMesosError

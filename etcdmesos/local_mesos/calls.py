@@ -3,8 +3,6 @@
 The master or the agent checks later whether the caller may make the call.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

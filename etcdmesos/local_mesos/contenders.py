@@ -5,8 +5,6 @@ MasterInfo.  The lowest sequence number leads.  Only the leader has state, and t
 to it.  Masters of another process could not lead these agents, so a path that they use is refused.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -158,7 +156,7 @@ def _is_listening(info: bytes) -> bool:
         address = json.loads(info)["address"]
         with socket.create_connection((address["ip"], address["port"]), _PROBE_TIMEOUT_SECONDS):
             return True
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return False
 
 

@@ -5,8 +5,6 @@ because Mesos has no such API and no daemon under test may use it.  The caller s
 A bad body gets status 400 and one line of text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 from starlette.requests import Request

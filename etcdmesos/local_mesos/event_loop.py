@@ -1,18 +1,14 @@
 """Runs an asyncio event loop on its own thread, so that blocking code can start a local Mesos."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 @contextlib.contextmanager
-def event_loop() -> Iterator[Callable[[Coroutine[Any, Any, T]], T]]:
+def event_loop[T]() -> Iterator[Callable[[Coroutine[Any, Any, T]], T]]:
     """Run an event loop on a thread.  Yield a function that runs a coroutine there and waits."""
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, name="embedded-mesos", daemon=True)

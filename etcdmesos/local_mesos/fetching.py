@@ -126,7 +126,7 @@ def _download(url: str, target: str, timeout_seconds: float) -> None:
         raise FetchError(f"Error downloading resource: {received} of {expected} bytes")
 
 
-def request(method: str, url: str, timeout_seconds: float) -> "tuple[Connection, Response]":
+def request(method: str, url: str, timeout_seconds: float) -> tuple[Connection, Response]:
     """Send a request and follow redirects.  Raises FetchError unless the final status is 200."""
     import http.client
 

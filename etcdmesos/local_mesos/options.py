@@ -3,8 +3,6 @@
 Invalid options are rejected with a one-line error before anything starts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields

@@ -5,8 +5,6 @@ dropped, and so are unknown enum values unless the field is required.  Any other
 error.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -5,8 +5,6 @@ paused listener accepts connections but does not respond, as after SIGSTOP.  A k
 its connections without the last chunk, and refuses new ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -173,7 +171,7 @@ class Endpoints:
 
 class _Server(uvicorn.Server):
     @contextlib.contextmanager
-    def capture_signals(self) -> Generator[None, None, None]:
+    def capture_signals(self) -> Generator[None]:
         # The program that hosts the embedded Mesos owns the signals.
         yield
 

@@ -1,7 +1,5 @@
 """What a scheduler's /stats reports about its cluster."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ source knows enough to prevent that.  The Mesos master knows the tasks, only etc
 them are voters, and only the scheduler knows which cluster is current.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Self
 

@@ -9,8 +9,6 @@ A restarted proxy begins with the cluster that it remembers.  Until the schedule
 confirmed that cluster, any sign of a successor makes the finder start again without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from operator import attrgetter

@@ -4,8 +4,6 @@ Only the scheduler knows for certain which cluster is current after a reseed or 
 that cannot reach it must infer that from the generations in the tasks' labels.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Finds the leading scheduler's address in a standby's answer."""
 
-from __future__ import annotations
-
 import re
 
 

@@ -4,8 +4,6 @@ Listing the members takes a TLS handshake and several requests.  Thousands of pr
 member with that, and they would all do it just when another member has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from attrs import define, evolve

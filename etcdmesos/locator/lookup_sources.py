@@ -1,7 +1,5 @@
 """The requests of a lookup.  They go through `Sources`, so that the simulation can answer them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Reads a framework's tasks and scheduler URLs from the Mesos master, and keeps the result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from attrs import define, field

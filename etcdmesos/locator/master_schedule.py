@@ -4,8 +4,6 @@ All proxies lose their scheduler at the same moment, and the master answers one 
 So every wait has a random length, and the intervals grow.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ The cluster may have been replaced while the proxy was not running, and its form
 serve.  A sign of a successor is therefore enough to forget it, and no proof is needed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """Asks the schedulers for their announcement, and decides when to retry one that has failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Describes containers that have an image, and which sandboxes they must mount."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@ Mesos passes on whatever operators and other frameworks gave it, even if it is n
 that are not UTF-8, or half of a surrogate pair.  Both are replaced by U+FFFD here.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re

@@ -3,8 +3,6 @@
 Neither lists tasks, so both are far smaller than `/state`.  Other agents are dropped one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Any
 

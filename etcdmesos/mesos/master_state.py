@@ -7,8 +7,6 @@ same fields.
 This module also locates a task's sandbox, and summarises the stderr file in it.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import string

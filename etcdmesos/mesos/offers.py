@@ -1,7 +1,5 @@
 """Data types for offers, inverse offers and the master's maintenance schedule."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from functools import cached_property

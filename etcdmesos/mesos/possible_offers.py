@@ -4,8 +4,6 @@ Each parser takes the response body in `feed`, and then returns its `result`.  I
 TypeError or ValueError if the body is invalid.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Any

@@ -4,15 +4,13 @@ These functions compute what an offer holds, and which part of it a task takes.
 `etcdmesos.cluster.placement.places` decides which member gets which offer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from attrs import Factory, evolve, field, frozen
 
-Json: TypeAlias = Mapping[str, Any]
+type Json = Mapping[str, Any]
 
 
 @frozen

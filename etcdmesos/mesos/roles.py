@@ -1,7 +1,5 @@
 """Validates role names by the rules of Mesos."""
 
-from __future__ import annotations
-
 
 def role_error(role: str) -> str | None:
     """Return why `role` is not a valid role name, or None if it is valid."""

@@ -1,7 +1,5 @@
 """Data types for launching a task with its own executor, and for its status updates."""
 
-from __future__ import annotations
-
 import base64
 import enum
 import re

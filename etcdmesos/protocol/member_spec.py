@@ -6,8 +6,6 @@ a drain is recognized, and which files from earlier reseeds are old.  The messag
 launch are in `orders.py`.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import enum
@@ -200,7 +198,7 @@ def parse_update_data(update: str) -> Mapping[str, str]:
     """
     try:
         data = json.loads(base64.b64decode(update or "e30="))  # "e30=" is {} in base64
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return {}
     if not isinstance(data, dict):
         return {}

@@ -3,8 +3,6 @@
 Any client of the admin port can send this header, so `decode` accepts only short, plain values.
 """
 
-from __future__ import annotations
-
 import json
 import re
 
@@ -54,7 +52,7 @@ def decode(header: str) -> ProxyReport | None:
     try:
         document = json.loads(header)
         report = ProxyReport(**{name: document[name] for name in fields_dict(ProxyReport)})
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         return None
     return report if _has_valid_fields(report) else None
 

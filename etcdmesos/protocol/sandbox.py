@@ -1,7 +1,5 @@
 """The entries of a sandbox through which an executor finds the data of an earlier task."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 DATA = "data"

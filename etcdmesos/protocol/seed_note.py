@@ -4,8 +4,6 @@ The record may be lost or outdated.  The note stays with the data, so it orders 
 a record.  It counts only once clients have written to the seed: until then, an undo loses nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import frozen

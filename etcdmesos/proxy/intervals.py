@@ -4,8 +4,6 @@ Thousands of proxies may share a cluster, and they all see a failure at the same
 checks often only what its clients use, and hurries only while one of them waits.
 """
 
-from __future__ import annotations
-
 from etcdmesos.proxy import leader_changes, routing
 from etcdmesos.proxy.model import Demand, FrontKind, Model
 from etcdmesos.proxy.routing import Endpoint, Hold

@@ -1,7 +1,5 @@
 """Turns a lookup of the cluster into an event, for the real proxy and the simulated one."""
 
-from __future__ import annotations
-
 from etcdmesos.locator.choice import NotFound
 from etcdmesos.locator.finder import Finder
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound

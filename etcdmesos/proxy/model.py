@@ -3,8 +3,6 @@
 The front is the server that clients connect to.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import field, frozen

@@ -6,8 +6,6 @@ breaks requests and watches, so it takes proof that the member is broken, and no
 then, a write may still be applied, so its connection stays open until etcd has answered it.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Mapping, Set

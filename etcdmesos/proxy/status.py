@@ -1,7 +1,5 @@
 """Decides whether a proxy can serve a new client, for its metrics and its health check."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.proxy.model import Model

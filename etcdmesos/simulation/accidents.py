@@ -4,18 +4,14 @@ A fault is a small frozen value.  `pick` chooses its target, and `seconds` is it
 ends by itself.  Both are valid in any world, so a fault can be replayed and shrunk as written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from attrs import frozen
 
 from etcdmesos.simulation.engine.network import Message, Network
 
 __all__ = ["ACCIDENTS", "Fault", "chosen"]
-
-T = TypeVar("T")
 
 
 @frozen(kw_only=True)
@@ -38,7 +34,7 @@ class Fault:
         raise NotImplementedError
 
 
-def chosen(targets: Sequence[T], pick: int) -> T:
+def chosen[T](targets: Sequence[T], pick: int) -> T:
     """Return the target that `pick` selects.  Any integer is a valid `pick`."""
     return targets[pick % len(targets)]
 

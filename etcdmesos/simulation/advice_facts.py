@@ -1,7 +1,5 @@
 """Facts about what the operator does to recover a cluster, and the data that exists then."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.simulation.facts import Copy, Fact, LossAccepted

@@ -3,8 +3,6 @@
 An oracle needs nothing but a sequence of facts, so its tests need no world.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 

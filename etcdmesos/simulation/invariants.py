@@ -3,8 +3,6 @@
 The checks are in `oracles`.  docs/internals/invariants.md is generated from this file.
 """
 
-from __future__ import annotations
-
 import enum
 
 from etcdmesos.simulation.judging import ImpossibleWorld, Runaway, Violation

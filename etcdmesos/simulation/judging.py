@@ -4,8 +4,6 @@ This module also has the exceptions that end a run.  Ordinary failures inside a 
 not exceptions.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Protocol

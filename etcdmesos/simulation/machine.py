@@ -4,8 +4,6 @@ This is the only module of the simulation that needs hypothesis.  All arguments 
 plain values, so the steps that hypothesis prints for a failure run as they are.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """The description of one simulated world, which `swarm` draws from a seed or a user writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Any

@@ -1,7 +1,5 @@
 """The result of one simulated run, and the summary of many."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 

@@ -5,8 +5,6 @@ time limit, the cluster must become healthy, or report that it needs an operator
 cluster with volumes is uninstalled, which must leave nothing behind.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reduces a failing run to the faults that matter, and prints it as a test."""
 
-from __future__ import annotations
-
 from attrs import fields
 
 from etcdmesos.simulation import schedule

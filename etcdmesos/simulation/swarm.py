@@ -5,8 +5,6 @@ choices.  Tests rely on that to replay recorded seeds.  A constant named `..._SH
 of all worlds, unless its description says otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from random import Random
 from typing import Any

@@ -10,13 +10,11 @@
 docs/library/simulation.md has a complete example.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from random import Random
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from attrs import frozen
 
@@ -63,15 +61,13 @@ TOTAL_SLEEP_SECONDS = 90 * 86_400.0
 CALLS_PER_SLEEP = 1000
 """A world that makes more calls during a sleep is not idle, and would take too long to run."""
 
-F = TypeVar("F", bound=Callable[..., Verdict])
-
 
 @frozen(kw_only=True)
 class Settled(Fact):
     """All faults have ended, and the time to settle is over."""
 
 
-def oracle(invariant: str, *kinds: type[Fact]) -> Callable[[F], F]:
+def oracle[F: Callable[..., Verdict]](invariant: str, *kinds: type[Fact]) -> Callable[[F], F]:
     """Mark a method of a Trial as an oracle.
 
     The method receives every fact of these kinds (by default all), and yields a message for each

@@ -4,8 +4,6 @@ A world changes only when its clock advances or a fault is injected.  Its `obser
 happens into facts for the oracles.  This module makes none of the controllers' decisions.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from functools import partial

@@ -3,8 +3,6 @@
 The page is written next to the chart, as failover.md.  Nothing else is written.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,13 +1,11 @@
 """Runs a controller on asyncio: the runtime is awaited, and coroutines execute the commands."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from inspect import isawaitable
-from typing import Any, TypeVar
+from typing import Any
 
 from etcdmesos.statemachine.loop import STORE_COMMANDS
 from etcdmesos.statemachine.ports import AsyncPort, CommandPort, Post
@@ -16,15 +14,11 @@ from etcdmesos.statemachine.saving import Read, Save
 from etcdmesos.statemachine.step import Command, CommandUnknown, Event, TimerFired
 from etcdmesos.statemachine.threads import Functions, execute_to_event, result_event
 
-M = TypeVar("M")
-R = TypeVar("R")
-A = TypeVar("A")
-
 STORE_REQUESTS = (Save, Read, *STORE_COMMANDS)
 """The requests that call the store.  They may block, so they run in a thread."""
 
 
-class AsyncRuntime(BaseRuntime[M, R]):
+class AsyncRuntime[M, R](BaseRuntime[M, R]):
     """A Runtime whose `run` is a coroutine.  The store is called in a thread, so it may block."""
 
     _async_ports: tuple[AsyncPort[Command], ...] = ()
@@ -93,7 +87,7 @@ class AsyncRuntime(BaseRuntime[M, R]):
         self._event_started_at = None
 
 
-async def _in_thread(function: Callable[..., A], *arguments: Any) -> A:
+async def _in_thread[A](function: Callable[..., A], *arguments: Any) -> A:
     """Call `function` in a new thread, and return its result.
 
     This waits for the call even if cancelled, so that the store is never closed during a save.

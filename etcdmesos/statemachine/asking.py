@@ -5,8 +5,6 @@ so that a command is not sent again while it is in progress, and a failed comman
 before each retry.  All functions here are pure.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from functools import cache

@@ -9,12 +9,10 @@ one.  The controller defines the context, and this module never looks inside it.
 `before` callbacks, so that an error leaves the state unchanged.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from inspect import iscoroutinefunction, unwrap
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import transitions
 from attrs import frozen
@@ -25,13 +23,12 @@ from etcdmesos.statemachine.definition import Definition, NoTransition, Transiti
 # It logs every callback at INFO.
 logging.getLogger("transitions").setLevel(logging.WARNING)  # noqa: TID251
 
-C = TypeVar("C")
-Condition = Callable[[C], bool]
-Action = Callable[[C], C]
+type Condition[C] = Callable[[C], bool]
+type Action[C] = Callable[[C], C]
 
 
 @frozen(kw_only=True)
-class Fired(Generic[C]):
+class Fired[C]:
     """The result of one event: the new state, the new context, and the transition taken, if any."""
 
     state: str
@@ -39,7 +36,7 @@ class Fired(Generic[C]):
     transition: Transition | None
 
 
-class Chart(Generic[C]):
+class Chart[C]:
     """A validated chart with its conditions and actions, ready to run.
 
     The current state is an argument of `fire`, so any number of threads may share one chart.
@@ -120,7 +117,7 @@ class Chart(Generic[C]):
         return Fired(state=model.state, context=model.context, transition=model.last_transition)
 
 
-class _MachineModel(Generic[C]):
+class _MachineModel[C]:
     """The object that `transitions` uses as its model while it processes one event."""
 
     def __init__(self, state: str, context: C) -> None:
@@ -129,7 +126,7 @@ class _MachineModel(Generic[C]):
         self.last_transition: Transition | None = None
 
 
-def _condition_callback(name: str, condition: Condition[C]) -> Callable[[Any], bool]:
+def _condition_callback[C](name: str, condition: Condition[C]) -> Callable[[Any], bool]:
     """Wrap a condition as a callback for `transitions`."""
 
     def evaluate(event_data: Any) -> bool:
@@ -140,7 +137,7 @@ def _condition_callback(name: str, condition: Condition[C]) -> Callable[[Any], b
     return evaluate
 
 
-def _actions_callback(transition: Transition, actions: list[Action[C]]) -> Callable[[Any], None]:
+def _actions_callback[C](transition: Transition, actions: list[Action[C]]) -> Callable[[Any], None]:
     """Wrap all actions of a transition in one callback for `transitions`.
 
     A callback for each action would be slower, because its overhead exceeds most actions' own time.

@@ -1,7 +1,5 @@
 """The checks that `explore`, `faulty_world` and `simulate` all apply to a controller."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from functools import lru_cache
 from typing import Any

@@ -1,11 +1,9 @@
 """The context of one step.  Conditions read it, and actions return an updated copy."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from inspect import ismemberdescriptor
-from typing import Any, ClassVar, Generic, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 from attrs import field, fields, frozen
 
@@ -18,8 +16,6 @@ from etcdmesos.statemachine.asking import (
 )
 from etcdmesos.statemachine.ordering import Queue, blocks, key_holders, queue_after_restart
 from etcdmesos.statemachine.step import Command, Event
-
-Cmd = TypeVar("Cmd", bound=Command)
 
 NEXT_STEP_DELAY = 0.001
 """Seconds until the next step after a save.  A step must not set a timer with no delay."""
@@ -42,7 +38,7 @@ class Stateful:
     save_at: float | None = None
     """The deadline for saving the record again.  It is None unless the last save failed."""
 
-    def under_way(self, *kinds: type[Cmd]) -> Cmd | None:
+    def under_way[Cmd: Command](self, *kinds: type[Cmd]) -> Cmd | None:
         """Return a command of one of these classes that is in progress, or None."""
         for request in self.commands_asked:
             if request.under_way and isinstance(request.command, kinds):
@@ -110,11 +106,7 @@ class Durable(Stateful):
         return with_fields(self, {**record.fields, "phase": record.state, **command_fields})
 
 
-M = TypeVar("M", bound=Stateful)
-V = TypeVar("V")
-
-
-def with_fields(value: V, changes: Mapping[str, object]) -> V:
+def with_fields[V](value: V, changes: Mapping[str, object]) -> V:
     """Return a copy of `value`, a frozen attrs instance, with these fields replaced.
 
     `attrs.evolve` does the same at ten times the cost for a model of thirty fields, which would be
@@ -184,7 +176,7 @@ def _check_command(value: object) -> None:
 
 
 @frozen(kw_only=True, slots=False)
-class StepContext(Generic[M]):
+class StepContext[M: Stateful]:
     """A step in progress: the model and the commands so far."""
 
     model: M
@@ -285,10 +277,7 @@ class StepContext(Generic[M]):
         return self.update(phase=state)
 
 
-E = TypeVar("E", bound=Event)
-
-
-def event_of(context: StepContext[Any], kind: type[E]) -> E:
+def event_of[E: Event](context: StepContext[Any], kind: type[E]) -> E:
     """Return the context's event, which the chart guarantees to be an instance of `kind`."""
     assert isinstance(context.event, kind)
     return context.event

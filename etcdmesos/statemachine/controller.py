@@ -4,15 +4,13 @@ First, the event's transition updates the model.  Automatic transitions then run
 matches the model.  Finally, that state's `reconcile` actions decide which commands to send.
 """
 
-from __future__ import annotations
-
 import math
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from inspect import isasyncgenfunction, iscoroutinefunction
 from types import FunctionType, ModuleType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from attrs import evolve
 
@@ -48,17 +46,13 @@ SAVE_RETRY_SECONDS = 1.0
 OPTIONAL_EVENTS = (*OUTCOMES, TimerFired, SaveFailed)
 """The built-in events that a chart does not have to list."""
 
-M = TypeVar("M")
-R = TypeVar("R")
-C = TypeVar("C", bound=StepContext[Any])
-K = TypeVar("K")
 
-Invariant = Callable[[M, Step[M, R]], object]
+type Invariant[M, R] = Callable[[M, Step[M, R]], object]
 """Takes the previous model and a step.  To reject the step, it raises InvariantBroken, returns
 False, or returns or yields a message."""
 
 
-class Controller(Generic[C, M, R]):
+class Controller[C: StepContext[Any], M, R]:
     """Binds a chart to its functions and provides the step function.  It is stateless."""
 
     context: Callable[..., C] = StepContext  # type: ignore[assignment]
@@ -218,7 +212,9 @@ class Controller(Generic[C, M, R]):
         )
 
 
-def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: Step[M, R]) -> None:
+def _check_invariants[M, R](
+    invariants: Iterable[Invariant[M, R]], before: M, step: Step[M, R]
+) -> None:
     """Raise InvariantBroken if an invariant returns False, or returns or yields a message."""
     for invariant in invariants:
         result = invariant(before, step)
@@ -234,7 +230,7 @@ def _check_invariants(invariants: Iterable[Invariant[M, R]], before: M, step: St
             raise InvariantBroken(f"{name}: {result or 'the invariant returned False'}")
 
 
-def tolerant_if_variant(
+def tolerant_if_variant[C: StepContext[Any], M, R](
     controller: Controller[C, M, R], note: Callable[[Exception], None]
 ) -> Controller[C, M, R]:
     """Return a copy of `controller` that passes invariant violations to `note` instead of raising.
@@ -289,7 +285,7 @@ def _event_classes(definition: Definition, namespace: Mapping[str, Any]) -> list
     ]
 
 
-def _user_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
+def _user_subclasses[K](base: type[K], namespace: Mapping[str, Any]) -> tuple[type[K], ...]:
     """Return the subclasses of `base` in `namespace`, except the library's built-in ones."""
     subclasses = (
         value for value in namespace.values() if isinstance(value, type) and issubclass(value, base)
@@ -297,7 +293,7 @@ def _user_subclasses(base: type[K], namespace: Mapping[str, Any]) -> tuple[type[
     return tuple(cls for cls in subclasses if cls.__module__ != base.__module__)
 
 
-def react(chart: Chart[C], context: C) -> C:
+def react[C: StepContext[Any]](chart: Chart[C], context: C) -> C:
     """Apply the context's event, then the automatic transitions, then the `reconcile` actions.
 
     Commands with the same `order_key` run one at a time, from a queue in the model.  Finished ones
@@ -322,7 +318,7 @@ def react(chart: Chart[C], context: C) -> C:
     raise InvariantBroken(f"the state does not settle: {context.model.phase} keeps changing")
 
 
-def _apply_ordering(context: C) -> C:
+def _apply_ordering[C: StepContext[Any]](context: C) -> C:
     """Send only one command at a time for each `order_key`, and queue the others."""
     queue = queue_of(context.model)
     if not queue and all(item.order_key is None for item in context.commands):
@@ -335,12 +331,12 @@ def _apply_ordering(context: C) -> C:
     return context if next_release_at == math.inf else context.wake_by(next_release_at)
 
 
-def _with_queue(context: C, queue: Queue) -> C:
+def _with_queue[C: StepContext[Any]](context: C, queue: Queue) -> C:
     """Return a copy of `context` whose model has this queue of ordered commands."""
     return context.update(**{queue_field(context.model): queue})
 
 
-def _apply_event(chart: Chart[C], context: C) -> C:
+def _apply_event[C: StepContext[Any]](chart: Chart[C], context: C) -> C:
     """Mark the command that the event completes, if any, and fire the event's transition.
 
     For example, the success of a command Fence fires `fence_done` if the chart has that trigger,
@@ -378,7 +374,7 @@ def _apply_event(chart: Chart[C], context: C) -> C:
     return _fire(chart, trigger, context)
 
 
-def _fire(chart: Chart[C], trigger: str, context: C) -> C:
+def _fire[C: StepContext[Any]](chart: Chart[C], trigger: str, context: C) -> C:
     """Fire `trigger` in the model's state, and return the context in the resulting state."""
     state = context.model.phase
     fired = chart.fire(state, trigger, context)

@@ -1,7 +1,5 @@
 """Tracks the transitions and the outcomes of commands that a test has not reached."""
 
-from __future__ import annotations
-
 from copy import copy
 from typing import Any
 

@@ -5,8 +5,6 @@ conditions and before.  Conditions and actions are only names here.  `chart.py` 
 functions and runs them.
 """
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Container, Iterable, Mapping
 from typing import Any

@@ -1,17 +1,14 @@
 """A model of the system that a controller manages.  All three testers accept the same one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from inspect import getmembers, iscoroutinefunction, isgeneratorfunction
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from attrs import frozen
 
 from etcdmesos.statemachine.step import Command, Event
 
 Events = Event | Iterable[Event] | None
-F = TypeVar("F", bound=Callable[[Any], Events])
 
 
 class Environment:
@@ -72,7 +69,7 @@ class Happening:
     when: Callable[[Any], object]
 
 
-def happens(
+def happens[F: Callable[[Any], Events]](
     *, times: float = 1, when: Callable[[Any], object] = lambda _: True
 ) -> Callable[[F], F]:
     """Mark a method of an Environment as something that can happen at any moment.

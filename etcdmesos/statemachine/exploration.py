@@ -1,7 +1,5 @@
 """Exhaustive testing of a small controller: a breadth-first search over all that can happen."""
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The faults that `explore`, `faulty_world` and `simulate` inject into each command and save."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Any, Literal

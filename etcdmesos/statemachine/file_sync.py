@@ -4,8 +4,6 @@ Sync a file before renaming it, or it may be empty under its new name.  A new, c
 name is durable only once its folder has been synced.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator

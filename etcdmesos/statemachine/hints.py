@@ -4,24 +4,21 @@ Resolving all annotations of a function or a class could fail, because some of t
 that are imported only under `if TYPE_CHECKING`.
 """
 
-from __future__ import annotations
-
 import inspect
 import types
 import typing
+from annotationlib import Format
 from collections.abc import Callable, Mapping
 from typing import Any
-
-# Since Python 3.14, `signature` evaluates annotations unless it gets annotationlib's FORWARDREF.
-_HAS_LAZY_ANNOTATIONS = "annotation_format" in inspect.signature(inspect.signature).parameters
-_UNEVALUATED: dict[str, Any] = {"annotation_format": 3} if _HAS_LAZY_ANNOTATIONS else {}
 
 
 def parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
     """Return the function's parameters, or [] for a built-in function without a signature."""
     try:
-        return list(inspect.signature(function, **_UNEVALUATED).parameters.values())
-    except (TypeError, ValueError):
+        return list(
+            inspect.signature(function, annotation_format=Format.FORWARDREF).parameters.values()
+        )
+    except TypeError, ValueError:
         return []
 
 
@@ -29,7 +26,9 @@ def accepts(function: Callable[..., Any], count: int) -> bool:
     """Return whether `function`, or its outermost decorator, accepts `count` arguments."""
     try:
         dummy_arguments = range(count)
-        inspect.signature(function, follow_wrapped=False, **_UNEVALUATED).bind(*dummy_arguments)
+        inspect.signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF).bind(
+            *dummy_arguments
+        )
     except TypeError:
         return False
     except ValueError:
@@ -49,14 +48,13 @@ def resolved(annotation: Any, scope: dict[str, Any], names: Mapping[str, Any]) -
 
 def unaliased(kind: Any) -> Any:
     """Return the value of an alias from a `type` statement.  Other types are returned unchanged."""
-    # The class is recognized by its name, because `typing` has it only since Python 3.12.
-    return unaliased(kind.__value__) if type(kind).__name__ == "TypeAliasType" else kind
+    return unaliased(kind.__value__) if isinstance(kind, typing.TypeAliasType) else kind
 
 
 def alternatives(kind: Any) -> tuple[Any, ...]:
     """Return the members of a union, or else a tuple with the type itself."""
     kind = unaliased(kind)
-    if typing.get_origin(kind) not in (typing.Union, types.UnionType):
+    if not isinstance(kind, types.UnionType):
         return (kind,)
     return tuple(
         alternative for member in typing.get_args(kind) for alternative in alternatives(member)

@@ -1,7 +1,5 @@
 """Compares the commands in progress of a loaded record with those of a saved one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 

@@ -5,11 +5,9 @@ the commands sent.  The loop's driver does the waiting and the I/O: `runtime.py`
 simulation in virtual time.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import evolve
 
@@ -44,24 +42,21 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 
-M = TypeVar("M")
-R = TypeVar("R")
-
 PAUSE_AFTER_ERROR = 1.0
 """Seconds until the timer fires after the core has raised.  A bug must not cause a busy loop."""
 
-StepFunction = Callable[[M, Event, float], Step[M, R]]
-StepWatcher = Callable[[Event, M, Step[M, R]], None]
+type StepFunction[M, R] = Callable[[M, Event, float], Step[M, R]]
+type StepWatcher[M, R] = Callable[[Event, M, Step[M, R]], None]
 
-Request = Save[R] | Read | Command
-Turn = Generator[Request[R], Any, None]
+type Request[R] = Save[R] | Read | Command
+type Turn[R] = Generator[Request[R], Any]
 """The processing of one event.  It yields requests for the driver to execute in order.  The driver
 must send back the store's response to a Save or a Read."""
 
 STORE_COMMANDS = (LoadRecord, DeleteRecord, PutRecordAside)
 
 
-class Loop(Generic[M, R]):
+class Loop[M, R]:
     """Feeds events to one core.  The driver must finish each event's turn before the next."""
 
     def __init__(
@@ -170,7 +165,7 @@ class Loop(Generic[M, R]):
         )
 
 
-def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
+def _with_unknown_outcome[M](model: M, event: Event, now: float) -> M:
     """Return the model to continue with after the step function has raised on `event`.
 
     If the event completed a command, that command counts as finished with an unknown outcome.
@@ -188,7 +183,7 @@ def _with_unknown_outcome(model: M, event: Event, now: float) -> M:
     )
 
 
-def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) -> str:
+def describe_busy_loop[M, R](event: Event, before: M, step: Step[M, R], now: float) -> str:
     """Describe the busy loop that `step` causes, or return "" if there is none.
 
     The step function is pure, so it repeats the same step on an unchanged model.
@@ -199,7 +194,7 @@ def describe_busy_loop(event: Event, before: M, step: Step[M, R], now: float) ->
     return ""
 
 
-def _describe_immediate_repeat(event: Event, step: Step[M, R], now: float) -> str:
+def _describe_immediate_repeat[M, R](event: Event, step: Step[M, R], now: float) -> str:
     """Describe how `step` at once repeats the timer or command behind `event`, or return ""."""
     if isinstance(event, TimerFired) and step.wake_at is not None and step.wake_at <= now:
         return "the timer is set to a time in the past"
@@ -218,7 +213,7 @@ def _state_prefix(model: object) -> str:
     return f"while {state}, " if state else ""
 
 
-def load_result_event(answer: R | StoreError | None) -> Event:
+def load_result_event[R](answer: R | StoreError | None) -> Event:
     """Return the event for the result of reading the record: RecordLoaded or RecordUnavailable."""
     if not isinstance(answer, StoreError):
         return RecordLoaded(record=answer)

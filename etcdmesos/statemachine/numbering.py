@@ -1,7 +1,5 @@
 """Gives equal values the same number, so that a search recognizes a state that it has seen."""
 
-from __future__ import annotations
-
 import enum
 import types
 from collections.abc import Hashable, Mapping, Set

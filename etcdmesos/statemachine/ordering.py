@@ -4,8 +4,6 @@ The queue is part of the model, so the order holds for every runtime and every a
 functions here are pure.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Iterable

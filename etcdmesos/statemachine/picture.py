@@ -3,8 +3,6 @@
 The page is generated only from the definition, so it always matches what runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum
 

@@ -5,8 +5,6 @@ cattrs, which would add a third to its import time.  The supported types are str
 enums, tuples, mappings with str keys, optional values, and attrs classes of all these.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 import types

@@ -4,23 +4,17 @@ An adapter turns a reply or a callback into one event and passes it to `post`.  
 decisions and never blocks the runtime's thread.  This module imports no adapter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Protocol, TypeVar, runtime_checkable
-
-R = TypeVar("R")
-E_contra = TypeVar("E_contra", contravariant=True)
-C_contra = TypeVar("C_contra", contravariant=True)
+from typing import Protocol, runtime_checkable
 
 
-class Post(Protocol[E_contra]):
+class Post[E](Protocol):
     """Puts an event on the runtime's queue.  Any thread may call it.  It never blocks or raises."""
 
-    def __call__(self, event: E_contra, /) -> None: ...
+    def __call__(self, event: E, /) -> None: ...
 
 
-class CommandPort(Protocol[C_contra]):
+class CommandPort[C](Protocol):
     """Executes certain classes of commands.
 
     Every submitted command completes with exactly one event, within a time limit that the adapter
@@ -33,7 +27,7 @@ class CommandPort(Protocol[C_contra]):
         """Return the command classes that this port executes.  Each class has exactly one port."""
         ...
 
-    def submit(self, command: C_contra, /) -> None:
+    def submit(self, command: C, /) -> None:
         """Start `command`.  This must return immediately, and must not raise."""
         ...
 
@@ -43,7 +37,7 @@ class CommandPort(Protocol[C_contra]):
 
 
 @runtime_checkable
-class AsyncPort(CommandPort[C_contra], Protocol[C_contra]):
+class AsyncPort[C](CommandPort[C], Protocol):
     """A CommandPort that runs on the event loop of an AsyncRuntime."""
 
     async def cancel_commands(self) -> None:
@@ -51,7 +45,7 @@ class AsyncPort(CommandPort[C_contra], Protocol[C_contra]):
         ...
 
 
-class RecordStore(Protocol[R]):
+class RecordStore[R](Protocol):
     """Keeps one record, with compare-and-set against the version this object last saw.
 
     Implementations remember that version; a store object is therefore one writer's session.
@@ -80,7 +74,7 @@ class RecordStore(Protocol[R]):
 
 
 @runtime_checkable
-class ErasableStore(RecordStore[R], Protocol[R]):
+class ErasableStore[R](RecordStore[R], Protocol):
     """A RecordStore whose record can be deleted or renamed."""
 
     def delete(self) -> None:

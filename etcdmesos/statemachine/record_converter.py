@@ -1,7 +1,5 @@
 """Converts the values in a record to and from JSON data, by their declared types."""
 
-from __future__ import annotations
-
 import typing
 from collections.abc import Callable
 from datetime import datetime, timedelta
@@ -86,13 +84,15 @@ def _is_named_tuple(kind: Any) -> bool:
 def _named_tuple_dumper(kind: Any, converter: Converter) -> Callable[[Any], Any]:
     """Return a function that converts a named tuple to a list."""
     item_types = field_types(kind).values()
-    return lambda value: list(map(converter.unstructure, value, item_types))
+    return lambda value: list(map(converter.unstructure, value, item_types, strict=False))
 
 
 def _named_tuple_loader(kind: Any, converter: Converter) -> Callable[[Any, Any], Any]:
     """Return a function that builds the named tuple `kind` from a list."""
     item_types = field_types(kind).values()
-    return lambda data, _: kind(*map(converter.structure, _require_type(data, list), item_types))
+    return lambda data, _: kind(
+        *map(converter.structure, _require_type(data, list), item_types, strict=False)
+    )
 
 
 def _is_array(kind: Any) -> bool:

@@ -1,7 +1,5 @@
 """Stores the record in a file, for a controller that runs as one process on one machine."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterable

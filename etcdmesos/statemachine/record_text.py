@@ -1,7 +1,5 @@
 """Converts a record to and from text, for any kind of store."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -89,7 +87,7 @@ class RecordText:
         for name, fields in stored_commands:
             try:
                 commands.append(self._load(name, fields, self._commands[name]))
-            except (KeyError, ValueError):
+            except KeyError, ValueError:
                 skipped.append((name, fields))
         loaded = LoadedCommands(commands)
         # To recognize a record that we saved, `same_commands` serializes the commands that it lacks

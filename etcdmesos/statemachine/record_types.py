@@ -4,8 +4,6 @@ Without this check, the error would appear only with the first such value, perha
 Every save would then fail, and the controller would stop working.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import types

@@ -4,15 +4,12 @@ Adapters post events and execute commands on their own threads.  The core makes 
 this thread, in the order in which the events arrived.  The rules are in `loop.py`.
 """
 
-from __future__ import annotations
-
 import math
 import queue
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from inspect import iscoroutinefunction
-from typing import Generic, TypeVar
 
 from etcdmesos.errors import StoreError
 from etcdmesos.loggers import get_logger
@@ -39,10 +36,6 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 
-M = TypeVar("M")
-R = TypeVar("R")
-A = TypeVar("A")
-
 log = get_logger(__name__)
 
 LONGEST_WAIT = 1.0
@@ -57,7 +50,7 @@ def unix_time() -> float:
     return _UNIX_OFFSET + time.monotonic()
 
 
-class BaseRuntime(Generic[M, R]):
+class BaseRuntime[M, R]:
     """All of a runtime except the waiting, which differs between threads and asyncio."""
 
     def __init__(
@@ -196,7 +189,7 @@ class BaseRuntime(Generic[M, R]):
             log.exception("the on_step callback failed", extra={"event": type(event).__name__})
 
 
-class Runtime(BaseRuntime[M, R]):
+class Runtime[M, R](BaseRuntime[M, R]):
     """Drives one core on the calling thread, until it sends Exit."""
 
     def attach(self, port: CommandPort[Command]) -> None:
@@ -259,7 +252,7 @@ class Runtime(BaseRuntime[M, R]):
             self._event_started_at = None
 
 
-def _result_or_error(call_store: Callable[[], A]) -> A | StoreError:
+def _result_or_error[A](call_store: Callable[[], A]) -> A | StoreError:
     """Call the store, and return its error instead of raising it."""
     try:
         return call_store()

@@ -1,9 +1,7 @@
 """What the loop knows about the stored record, and how it recovers from an uncertain save."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from attrs import frozen
 
@@ -11,11 +9,9 @@ from etcdmesos.errors import SaveConflict, SaveUnknown, StoreError
 from etcdmesos.statemachine.context import Saved
 from etcdmesos.statemachine.loaded_commands import same_commands
 
-R = TypeVar("R")
-
 
 @frozen
-class Save(Generic[R]):
+class Save[R]:
     """Asks the loop's driver to save `record` durably.  The response is None, or the error."""
 
     record: R
@@ -25,7 +21,7 @@ class Read:
     """Asks the loop's driver to read the store.  The response is the record, None or an error."""
 
 
-class StoreView(Generic[R]):
+class StoreView[R]:
     """The records that the store may hold, unless another process has written to it."""
 
     def __init__(self) -> None:

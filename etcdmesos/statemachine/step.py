@@ -5,15 +5,10 @@ A core is the part of a controller that makes decisions.  It is one function wit
 types below.  This module makes no decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
-from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, ClassVar
 
 from attrs import field, frozen
-
-M = TypeVar("M")
-R = TypeVar("R")
 
 
 # With attrs' own pickling methods, a copy would lose the fields of a dataclass subclass.
@@ -72,7 +67,7 @@ class Paced(Command):
 
 
 @frozen(kw_only=True)
-class Step(Generic[M, R]):
+class Step[M, R]:
     """The result of one event."""
 
     model: M
@@ -124,7 +119,7 @@ class TimerFired(Event):
 
 
 @frozen(kw_only=True)
-class RecordLoaded(Event, Generic[R]):
+class RecordLoaded[R](Event):
     """The store was read.  `record` is None if nothing was ever stored."""
 
     ends = LoadRecord
@@ -167,23 +162,16 @@ class SaveFailed(Event):
 
 # Outcomes of commands
 
-if TYPE_CHECKING:  # `typing` has defaults only since Python 3.13
-    import typing_extensions
-
-    C = typing_extensions.TypeVar("C", bound=Command, covariant=True, default=Command)
-else:
-    C = TypeVar("C", bound=Command, covariant=True)
-
 
 @frozen(kw_only=True)
-class CommandDone(Event, Generic[C]):
+class CommandDone[C: Command = Command](Event):
     """The command succeeded."""
 
     command: C
 
 
 @frozen(kw_only=True)
-class CommandFailed(Event, Generic[C]):
+class CommandFailed[C: Command = Command](Event):
     """The command failed and did not take effect."""
 
     command: C
@@ -193,7 +181,7 @@ class CommandFailed(Event, Generic[C]):
 
 
 @frozen(kw_only=True)
-class CommandUnknown(Event, Generic[C]):
+class CommandUnknown[C: Command = Command](Event):
     """The response was lost, so the command may or may not have taken effect.  Check again."""
 
     command: C

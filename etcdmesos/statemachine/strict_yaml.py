@@ -1,7 +1,5 @@
 """Loads the YAML of charts strictly: only plain data is allowed, and no key may occur twice."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Generator, Mapping
 from types import MappingProxyType
@@ -71,7 +69,7 @@ def _strict_loader_class() -> Any:
                 seen.add(key.value)
             return super().construct_mapping(node, deep)
 
-        def construct_located(self, node: yaml.MappingNode) -> Generator[Located, None, None]:
+        def construct_located(self, node: yaml.MappingNode) -> Generator[Located]:
             """Build a mapping that knows its line numbers, which PyYAML counts from 0."""
             lines = {str(key.value): key.start_mark.line + 1 for key, _ in node.value}
             data = Located(line=node.start_mark.line + 1, lines=lines)

@@ -1,7 +1,5 @@
 """Property tests of a controller: hypothesis searches for an order of events that breaks it."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ subclasses `Port`.  It declares which commands it handles, how to execute them, 
 are harmless if they fail halfway.
 """
 
-from __future__ import annotations
-
 import math
 import queue
 import subprocess

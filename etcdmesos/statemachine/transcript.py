@@ -1,7 +1,5 @@
 """A readable log of the steps of a test run, which is shown when the test fails."""
 
-from __future__ import annotations
-
 
 class Transcript:
     """Numbered steps, each with its consequences.  Values are formatted only when it is printed."""

@@ -1,7 +1,5 @@
 """Connects the triggers of a chart to event classes, and to the functions that declare them."""
 
-from __future__ import annotations
-
 import inspect
 import re
 import typing

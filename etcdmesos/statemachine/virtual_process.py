@@ -4,8 +4,6 @@ Its methods are the things that can happen to it.  `faulty_world` calls them in 
 and `explore` in every order.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Fixtures for the tests of several adapters."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.adapters.backups.targets import calls

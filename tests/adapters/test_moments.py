@@ -1,7 +1,5 @@
 """Parsing points in time as people type them, in Berlin's time zone."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import datetime

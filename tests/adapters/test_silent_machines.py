@@ -3,8 +3,6 @@
 A machine that is off may cost about 2 s, once.  One that is slow must still be served.
 """
 
-from __future__ import annotations
-
 import json
 import queue
 import random

@@ -1,7 +1,5 @@
 """Situations that the real controller reaches, and the alerts that each must raise."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, partial
 

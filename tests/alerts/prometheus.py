@@ -1,7 +1,5 @@
 """Evaluates docs/alerts.yaml with `promtool`, on pages that /metrics has produced."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

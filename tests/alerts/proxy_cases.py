@@ -1,7 +1,5 @@
 """States that the proxy's controller reaches, and the alerts that each must raise."""
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.proxy.metrics import ProxyMetrics

@@ -11,8 +11,6 @@ A timeline has a character for each scrape of one scheduler.  Its last character
 The pages have only metrics that every release serves, so the cases also hold during an upgrade.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from attrs import frozen

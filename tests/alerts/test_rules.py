@@ -1,7 +1,5 @@
 """The alerts page if and only if clients cannot write, or data is at risk."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

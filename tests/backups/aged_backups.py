@@ -1,7 +1,5 @@
 """Manifests of backups of a given age, for tests of retention."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import (

@@ -1,7 +1,5 @@
 """Plans restores from backups and change logs that exist only in memory."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.changes import BadSegment, Extent, Revision, Segment

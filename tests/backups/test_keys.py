@@ -1,7 +1,5 @@
 """The comparison of a backup's keys with a cluster's, which decides which keys to restore."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """Finding the writes that only a former member has, and keeping that member's snapshot."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from hypothesis import given

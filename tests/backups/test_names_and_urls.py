@@ -1,7 +1,5 @@
 """Backup names, manifests, and the parsing of -backup-url."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

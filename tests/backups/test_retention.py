@@ -1,7 +1,5 @@
 """Which backups expire under -backup-keep."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The parsing of restore sources, and the choice of a backup for a source."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The marker of an uninstalled framework."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.uninstalled import marker_file_name, uninstalled_origins
 
 FILES = ["20260101T120000Z-aaaaaaaa-g1-e1.json", "20260102T120000Z-bbbbbbbb-g1-e1.json"]

@@ -4,8 +4,6 @@ Nothing outlives the run, however it ends.  When its first process exits, the ke
 remaining processes, and then removes the unused networks and mounts.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

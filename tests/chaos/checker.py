@@ -8,8 +8,6 @@ begin with a prefix of the previous one.  The checker finds where the prefix end
 two, and `losses.py` decides whether the writes after it may be missing.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """etcd clients that record every response for the checker."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -1,7 +1,5 @@
 """The cluster of a chaos run, with its two schedulers, Mesos and ZooKeeper."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import random
@@ -12,7 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from itertools import product
 from math import inf
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, evolve, field, frozen
 
@@ -42,8 +40,6 @@ PENDING_REQUEST_REASONS = {"rolling", "member_to_replace", "member_to_restart"}
 ROOT = ("root", "a-password")
 OLD, NEWEST = VERSIONS
 VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
-
-T = TypeVar("T")
 
 
 @frozen
@@ -169,7 +165,7 @@ class ChaosCluster:
                     return stats
         return {}
 
-    def wait_for(self, condition: Callable[[], T], what: str) -> T:
+    def wait_for[T](self, condition: Callable[[], T], what: str) -> T:
         """Wait for a true value of `condition`, and return it.  Raises NotRecovered."""
         deadline = time.monotonic() + RECOVERY_SECONDS
         while not (result := condition()):
@@ -232,7 +228,7 @@ class ChaosCluster:
         """Return the host of each voter, according to etcd.  Raises NotRecovered."""
         return self.wait_for(lambda: self.try_request(voters_of), "etcd lists its members")
 
-    def try_request(self, request: Callable[[Any], T], member: str = "") -> T | None:
+    def try_request[T](self, request: Callable[[Any], T], member: str = "") -> T | None:
         """Call `request` with a client of `member`, or by default of each member in turn.
 
         Return the first result, or None if every call fails.

@@ -4,8 +4,6 @@ Every value that a client writes is unique and has the form of `VALUE`, so it ca
 files without a running etcd.  None of the product's code is used for this.
 """
 
-from __future__ import annotations
-
 import json
 import mmap
 import os

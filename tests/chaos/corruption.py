@@ -1,7 +1,5 @@
 """Changes one byte in a member's database, and checks the schedulers' reports of corruption."""
 
-from __future__ import annotations
-
 import mmap
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -10,8 +10,6 @@ With --no-flip the drawn order has no `byte_flipped`, so every report of corrupt
 The last line is the result.  On any violation the exit status is 1, and the logs are kept.
 """
 
-from __future__ import annotations
-
 import pickle
 import random
 import shutil

@@ -1,7 +1,5 @@
 """Runs the clients of a chaos run, and collects the checker's input from them and the members."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress

@@ -7,8 +7,6 @@ A fault that begins with `settle` waits until the cluster is healthy, because it
 take a majority together with an earlier fault.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import signal

@@ -4,8 +4,6 @@ With `apart`, each agent has a small disk, and its own network namespace and add
 Its tasks run in that namespace too.  Otherwise the agents have loopback addresses.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Iterator, Sequence

@@ -13,8 +13,6 @@ A new cluster is justified in two cases:
   missing only if that backup does not hold it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 

@@ -3,8 +3,6 @@
 A host's namespace is named after its address.
 """
 
-from __future__ import annotations
-
 import ctypes
 import subprocess
 from collections.abc import Iterable, Iterator

@@ -3,8 +3,6 @@
 Linearizability lets a write that failed happen at any later time, so `checker.py` cannot see this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 

@@ -1,7 +1,5 @@
 """Copies, replaces and deletes the schedulers' record in ZooKeeper, without interpreting it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """The checker accepts correct histories, and reports each kind of planted error."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

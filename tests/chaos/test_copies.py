@@ -1,7 +1,5 @@
 """The driver reads from the files of a real etcd exactly the writes that were committed."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The driver detects false and missing reports of corruption, and corrupt backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

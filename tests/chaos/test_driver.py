@@ -1,7 +1,5 @@
 """A minute of `make chaos`, on a real cluster."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Destroys data, and notes for `losses.py` what each fault did and which copies it left."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """A program that configures logging as a daemon does, and logs three entries."""
 
-from __future__ import annotations
-
 LOGGING_PROGRAM = """
 import sys
 from etcdmesos.cli.logs import configure_logging

@@ -1,7 +1,5 @@
 """What -adopt-dry-run says about passwords and TLS, against a real etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

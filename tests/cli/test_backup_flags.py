@@ -1,7 +1,5 @@
 """Parsing and validation of the backup and restore flags."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

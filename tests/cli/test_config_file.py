@@ -1,7 +1,5 @@
 """-config of the scheduler and the proxy: the file's syntax, its precedence, and its errors."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st

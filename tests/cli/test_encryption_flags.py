@@ -1,7 +1,5 @@
 """Parsing and validation of the key flags for encrypted backups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Options are tried on a real etcd before any member gets them."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

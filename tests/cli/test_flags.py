@@ -1,7 +1,5 @@
 """Parsing of Go-style flags, from the command line and from the environment."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Flags and variables that have no effect are accepted with a warning."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdmesos.cli import flags, scheduler_flags

@@ -1,7 +1,5 @@
 """What a daemon's log looks like."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

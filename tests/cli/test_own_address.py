@@ -1,7 +1,5 @@
 """How the scheduler chooses the addresses that it listens on and advertises."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any
 

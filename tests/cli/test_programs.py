@@ -1,7 +1,5 @@
 """How the binaries of etcd and its tools are found and archived."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Parsing and validation of the proxy's flags."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reading certificates, keys and secrets in the formats that tools save, and unusual CAs."""
 
-from __future__ import annotations
-
 import queue
 import re
 import ssl

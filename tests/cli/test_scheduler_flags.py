@@ -1,7 +1,5 @@
 """The scheduler's flags.  Every bad value is refused in one line, before anything starts."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import pwd

@@ -1,7 +1,5 @@
 """The flags and the output of etcd-mesos-sim."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Values as people type them: the usual forms work, and likely mistakes cause a warning."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cli import ctl, scheduler, scheduler_flags

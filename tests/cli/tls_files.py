@@ -1,7 +1,5 @@
 """Writes CA files and client certificates, for tests of the TLS flags."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Factories for the backups in the controller's tests, with sensible defaults."""
 
-from __future__ import annotations
-
 import time
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, make_backup_name, origin_of

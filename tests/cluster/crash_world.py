@@ -4,8 +4,6 @@ Pending events wait in a queue until `run_until` delivers them in order.  A subc
 defines the responses to commands and the invariants.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ A directive's docstring has the form "`SYNTAX`: What it does."  It may end with 
 each of the form "- `OPTION`: What it means."
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Iterable

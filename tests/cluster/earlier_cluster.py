@@ -1,7 +1,5 @@
 """Helpers for tests in which a scheduler without a record finds traces of an earlier cluster."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state import commands as c
 from tests.cluster import make
 from tests.cluster.stage import Stage

@@ -1,7 +1,5 @@
 """Factories for the values in the controller's tests, with sensible defaults."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Run directives on a new stage, for tests that then inspect the stage or its model."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Model
 from tests.cluster.stage import Stage
 

@@ -1,7 +1,5 @@
 """Format the controller's commands and records as the short lines that the stories expect."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -7,8 +7,6 @@ than another probe.
 README.md lists the directives.  `directive_reference.py` generates that list from the docstrings.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """Story directives for backups.  They simulate the backup target and an executor."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.drill import Drill

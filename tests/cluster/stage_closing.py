@@ -1,7 +1,5 @@
 """Story directives for closing a cluster.  They use a real ChangeRecorder and directory."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import weakref

@@ -1,7 +1,5 @@
 """Story directives for defragmentation."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.defrag import Defragmented

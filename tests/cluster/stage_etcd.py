@@ -3,8 +3,6 @@
 The docstring of `Stage.do_etcd` describes its options.
 """
 
-from __future__ import annotations
-
 from attrs import define, evolve, field
 
 from etcdmesos.cluster.queries.quorum import has_quorum

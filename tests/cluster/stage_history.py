@@ -1,7 +1,5 @@
 """A stage that keeps an event history, as a running scheduler does."""
 
-from __future__ import annotations
-
 import itertools
 from datetime import UTC, datetime
 

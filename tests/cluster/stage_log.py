@@ -1,9 +1,5 @@
 """Story directives for the change log in a reseed.  They simulate its adapter and an executor."""
 
-from __future__ import annotations
-
-from typing import TypeVar
-
 from attrs import evolve
 
 from etcdmesos.backups.changes import Extent
@@ -18,7 +14,6 @@ from etcdmesos.protocol.orders import ExecutorState, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up
 
-C = TypeVar("C", bound=Command)
 SEGMENT = "backup.log/105-110-0-0.seg"
 
 
@@ -31,7 +26,7 @@ class LogDirectives:
     def feed(self, event: Event, label: str = "", quiet: bool = False) -> None:
         raise NotImplementedError
 
-    def _command_in_progress(self, kind: type[C]) -> C:
+    def _command_in_progress[C: Command](self, kind: type[C]) -> C:
         assert self.model is not None
         command = self.model.under_way(kind)
         assert command is not None, f"no {kind.__name__} is in progress"

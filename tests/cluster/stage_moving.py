@@ -1,7 +1,5 @@
 """Story directives for external members: adopting a cluster, and moving one out of Mesos."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

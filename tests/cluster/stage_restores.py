@@ -1,7 +1,5 @@
 """Story directives for restores.  They simulate the backup reader and an executor."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.source import Source

@@ -1,7 +1,5 @@
 """Reads the stories in `scripts/`.  README.md describes their format."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

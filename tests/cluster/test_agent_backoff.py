@@ -1,7 +1,5 @@
 """Agents on which members fail are chosen last, for longer after each failure."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.placement.selection import avoided_at, back_off_from, backed_off_at

@@ -1,7 +1,5 @@
 """Adding a member is retried with a growing backoff, and is never abandoned."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.placement import AddAttempts
 from tests.cluster import make

@@ -1,7 +1,5 @@
 """A seed starts at a high raft index so that etcd refuses old tokens, or the operator is warned."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from hypothesis import given

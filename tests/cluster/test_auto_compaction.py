@@ -1,7 +1,5 @@
 """The auto-compaction options that members get, and which scheduler's flag decides them."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.codec import encode

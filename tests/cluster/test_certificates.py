@@ -1,7 +1,5 @@
 """Which members get certificates, what these contain, and how a cluster moves to TLS."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

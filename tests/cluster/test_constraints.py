@@ -1,7 +1,5 @@
 """Constraints mean what Marathon's documentation and its `Constraints.scala` say they mean."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 Mesos may delete a sandbox that has no task, so each kill puts a needed copy at risk.
 """
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """While members have different data, none is added or removed, and no volume is destroyed."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.safety import acts, gate
 from etcdmesos.cluster.state.record import FormerMemberVolume
 from tests.cluster.setups import ALL_SERVE, stage_after

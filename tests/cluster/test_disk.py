@@ -1,7 +1,5 @@
 """When a disk counts as slow, from the totals that etcd reports."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.disk import Disk

@@ -1,7 +1,5 @@
 """The quota, the warning at start-up and the finding agree on what a disk has room for."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """On which of an agent's disks a member's volume is created."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

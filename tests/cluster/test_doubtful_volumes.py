@@ -1,7 +1,5 @@
 """A volume on a MOUNT disk that may hold another owner's data is never destroyed."""
 
-from __future__ import annotations
-
 import base64
 import json
 

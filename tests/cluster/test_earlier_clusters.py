@@ -1,7 +1,5 @@
 """A scheduler without a record, beside the backups of an earlier cluster."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """What keeps a new cluster from starting beside earlier data, and what an operator may release."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The environment variables of executors."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.commands import Launch

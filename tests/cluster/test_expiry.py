@@ -1,7 +1,5 @@
 """The scheduler warns before members' certificates expire, and recovers the members afterwards."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """How an external member is read from etcd's member list."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """Each problem is reported as a named finding, which clears when the problem ends."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 from hypothesis import given

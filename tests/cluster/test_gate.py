@@ -1,7 +1,5 @@
 """Only the gate stops members and discards data, and the invariants notice other attempts."""
 
-from __future__ import annotations
-
 import runpy
 from contextlib import nullcontext
 from pathlib import Path

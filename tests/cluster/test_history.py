@@ -1,7 +1,5 @@
 """The entries that a step adds to the log and to /events: each change once, in one line."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from string import ascii_lowercase
 

@@ -1,7 +1,5 @@
 """A flag that has no effect on the cluster gets a message."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.events import RecordLoaded

@@ -1,7 +1,5 @@
 """-container-image: the image and the mounts that Mesos is asked for."""
 
-from __future__ import annotations
-
 import base64
 import json
 

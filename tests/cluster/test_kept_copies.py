@@ -1,7 +1,5 @@
 """Data about which the scheduler knows too little is kept, even beside a quorum."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The task labels from which a member can be rebuilt."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

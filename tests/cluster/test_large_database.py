@@ -1,7 +1,5 @@
 """A database of several GiB is copied for minutes."""
 
-from __future__ import annotations
-
 from tests.cluster.stage import Stage
 
 LARGE = 8 * 1024**3

@@ -1,7 +1,5 @@
 """A task that the master is late to report counts as unreachable, if that is safe."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """For which agents the status suggests MARK_AGENT_GONE."""
 
-from __future__ import annotations
-
 import json
 import shlex
 

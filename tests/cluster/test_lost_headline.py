@@ -1,7 +1,5 @@
 """What the first line of the status says about a lost cluster, whose members are not probed."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.state.availability import State
 from tests.cluster.stage import Stage

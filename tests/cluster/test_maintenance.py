@@ -1,7 +1,5 @@
 """Maintenance, and the clock of the scheduler's machine."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import MaintenanceRead

@@ -1,7 +1,5 @@
 """On a large Mesos, the scheduler takes few offers, and its work for them grows only linearly."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any

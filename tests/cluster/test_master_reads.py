@@ -1,7 +1,5 @@
 """A scheduler that waits for long reads less and less from the master."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.commands import Launch, ReadMasterState

@@ -1,7 +1,5 @@
 """When a member counts as down, as dispensable, or as part of a quorum that is out of sight."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The status and the history say why members come and go."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.commands import SendMessage

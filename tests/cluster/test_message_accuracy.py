@@ -1,7 +1,5 @@
 """Messages give the true cause and amounts, and advice that works."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

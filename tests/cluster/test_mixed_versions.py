@@ -1,7 +1,5 @@
 """With authentication enabled, etcd 3.5 joins members with 3.4 only if the operator confirms."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.events import MemberProbed

@@ -1,7 +1,5 @@
 """Members that run, but that the scheduler or Mesos cannot reach."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """After a takeover at another address, planned work waits for the proxies, but no repair does."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """Where, and with which resources and options, members restart with their own data."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

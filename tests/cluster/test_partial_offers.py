@@ -1,7 +1,5 @@
 """Mesos may offer a part of a member's reservation, such as what its last task has just freed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

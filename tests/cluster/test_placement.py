@@ -1,7 +1,5 @@
 """Placements never use more than was offered, and as many are found as fit."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 from itertools import combinations

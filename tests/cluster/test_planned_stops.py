@@ -1,7 +1,5 @@
 """Limits on planned work: when no voter is stopped or removed, and when a rollout goes on."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.safety.budget import disruption_blocker

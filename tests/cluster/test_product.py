@@ -1,7 +1,5 @@
 """Try every event in every phase of the cluster's chart, then random sequences of events."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Which members receive the write probes that show that a quorum commits."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.commands import ProbeProgress

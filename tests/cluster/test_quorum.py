@@ -1,7 +1,5 @@
 """Quorum arithmetic against its definition, by enumeration."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """Which cluster a rebuilt record describes, and which data it keeps beside that cluster."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

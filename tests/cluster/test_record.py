@@ -1,7 +1,5 @@
 """The record's encoding: records survive a round trip, and any other data is refused."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any
@@ -266,7 +264,7 @@ def contains_all(old: Any, new: Any) -> bool:
     if isinstance(old, dict):
         return all(name in new and contains_all(value, new[name]) for name, value in old.items())
     if isinstance(old, list):
-        return len(old) == len(new) and all(map(contains_all, old, new))
+        return len(old) == len(new) and all(map(contains_all, old, new, strict=False))
     return bool(old == new)
 
 

@@ -1,7 +1,5 @@
 """Membership repairs are safe for any combination of member states."""
 
-from __future__ import annotations
-
 from attrs import evolve
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """The contents of /stats, /members and /healthz."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The history entries for operator requests, from the response to the result."""
 
-from __future__ import annotations
-
 from functools import cache
 
 import pytest

@@ -1,7 +1,5 @@
 """Rollouts that give members more resources, and the advice for one that cannot be undone."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """When listing a sandbox makes it unnecessary to launch a task that looks for a member's data."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state import commands as c

@@ -4,8 +4,6 @@
 Commit the result only if you understand the difference.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

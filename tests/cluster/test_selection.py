@@ -1,7 +1,5 @@
 """Agent selection matches a brute-force search: it breaks no constraint and misses no agent."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from itertools import permutations

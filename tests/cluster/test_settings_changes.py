@@ -1,7 +1,5 @@
 """The scheduler refuses a change of settings that would endanger the cluster's data."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

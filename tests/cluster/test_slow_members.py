@@ -1,7 +1,5 @@
 """Members that answer probes but are slow or stuck, and slowness that must change nothing."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import asdict, evolve
 from hypothesis import given

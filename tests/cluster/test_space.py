@@ -1,7 +1,5 @@
 """The warning before the quota, and its estimate of the time left."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

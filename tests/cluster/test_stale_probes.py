@@ -1,7 +1,5 @@
 """An answer that is older than a revision does not show that the cluster has lost it."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.health.lost_revisions import check_revision

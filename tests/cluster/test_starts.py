@@ -1,7 +1,5 @@
 """A member that does not start: what `status` says about the cause."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.queries.health import assess

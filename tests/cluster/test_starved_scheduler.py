@@ -1,7 +1,5 @@
 """A probe that fails because the scheduler is short of CPU time says nothing about the member."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

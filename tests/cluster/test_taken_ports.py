@@ -1,7 +1,5 @@
 """A member whose ports are taken gives them up only if a reseed can then use its data."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.commands import Launch

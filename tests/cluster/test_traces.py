@@ -1,7 +1,5 @@
 """A scheduler without its record, beside the tasks, volumes or notes of an earlier cluster."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """A member's disk may hold a seed that the record does not know, so unseen data is kept."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

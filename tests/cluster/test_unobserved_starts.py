@@ -1,7 +1,5 @@
 """A bootstrap is not begun again, empty, if its members may have served without being seen."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """Which etcd versions may join a cluster, by etcd's upgrade guides.  No real etcd runs here."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.queries.versions import backup_version_blocker, version_blocker

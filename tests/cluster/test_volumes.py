@@ -1,7 +1,5 @@
 """Which volumes of former members are destroyed, and when."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """The status explains why Mesos does not offer some agents."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import MasterStateRead

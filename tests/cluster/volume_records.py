@@ -1,7 +1,5 @@
 """Records, models and disks of a cluster whose members have persistent volumes."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.model import MesosLink, Model, StoreLink

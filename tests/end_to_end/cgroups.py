@@ -1,7 +1,5 @@
 """Removes the cgroups that tests create."""
 
-from __future__ import annotations
-
 import errno
 
 

@@ -1,7 +1,5 @@
 """A cluster with a change log, and the state with which a restore or a reseed is compared."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

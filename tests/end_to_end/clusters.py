@@ -6,8 +6,6 @@ with running_cluster(tmp_path, "-member-timeout=10", size=5) as cluster:
     cluster.wait_until_healthy(without=["etcd-1"])
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Runs commands as an operator would."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

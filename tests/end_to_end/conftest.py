@@ -1,7 +1,5 @@
 """Fixtures and hooks for tests with real processes.  A failure shows the daemons' output."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """Tokens, passwords and certificates, and the flags that name their files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from attrs import frozen

@@ -4,8 +4,6 @@ They are printed, so that pytest shows them only on failure; the test's folders 
 the report is read.  Nothing here may raise, because that would hide the failure.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import signal

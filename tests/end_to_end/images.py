@@ -1,7 +1,5 @@
 """An Apache Mesos whose agents run containers in Docker images, from a registry in a folder."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

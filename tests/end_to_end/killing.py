@@ -1,7 +1,5 @@
 """Kills schedulers during an operation, to test that the next scheduler resumes it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

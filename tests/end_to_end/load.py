@@ -1,7 +1,5 @@
 """A load of 200 writes a second, with transactions, deletions and leases."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from typing import Any

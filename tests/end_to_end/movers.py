@@ -1,7 +1,5 @@
 """Runs etcd members outside Mesos, for tests of adoption and move-out."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Processes on both sides keep running, but cannot reach the other side.  Tests ar
 user may not create network namespaces (root may).
 """
 
-from __future__ import annotations
-
 import ctypes
 import functools
 import socket

@@ -1,7 +1,5 @@
 """Operator actions on Mesos and on the executables, and a client that writes during them."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Cuts the power of a whole Apache Mesos, and changes its agents before they restart."""
 
-from __future__ import annotations
-
 import os
 import signal
 

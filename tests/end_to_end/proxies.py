@@ -1,7 +1,5 @@
 """Runs etcd-mesos-proxy, and clients that know only the proxy's address."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Helpers that cause a quorum loss, and check the cluster after a reseed."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """A cluster with keys to back up, and what must be true after a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Scheduler processes on one Mesos: each can be killed, paused and started again."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable, Collection, Iterator

@@ -1,7 +1,5 @@
 """Starts the built executables on free ports, reads their output, and stops them."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os
@@ -191,7 +189,7 @@ def version_status(host: str, port: int, context: ssl.SSLContext | None) -> int 
     try:
         connection.request("GET", "/version")
         return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

@@ -1,7 +1,5 @@
 """The scheduler works with a real Mesos master's users, principals and ACLs."""
 
-from __future__ import annotations
-
 import getpass
 import json
 from pathlib import Path

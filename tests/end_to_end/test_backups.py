@@ -1,7 +1,5 @@
 """The built executables take, list and verify backups of a real cluster, and leak no secrets."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Bad input gives a one-line error and exit status 2, and leaves no process running."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 

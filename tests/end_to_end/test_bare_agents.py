@@ -3,8 +3,6 @@
 Their tasks run in a separate root file system: a bare Debian 11, or only busybox.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

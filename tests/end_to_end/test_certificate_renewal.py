@@ -1,7 +1,5 @@
 """Members' certificates are renewed while clients write, and after their CA has expired."""
 
-from __future__ import annotations
-
 import math
 import ssl
 import time

@@ -4,8 +4,6 @@ Restores are compared with the source cluster at the same revision, and with the
 writes.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """A move to another data centre, as docs/guide/restoring.md describes it, with TLS and users."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One command starts a cluster that serves clients and leaves nothing running when it stops."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Failures that leave the disk intact lose no data, because executors keep their tasks running."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

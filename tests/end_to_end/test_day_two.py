@@ -1,8 +1,6 @@
 """Operators resize, roll out and drain a running cluster while a client writes through the
 proxy."""
 
-from __future__ import annotations
-
 import re
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Operations complete and lose no write, although the scheduler is killed at every step."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """etcd's quota is reached, and one command lets clients write again."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`etcd` and `etcdctl` find members with --discovery-srv and the SRV records of Mesos-DNS."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 import socket
@@ -37,7 +35,7 @@ def resolver(tmp_path: Path) -> Path:
     path.write_text(f"nameserver {RESOLVER}\n")
     try:
         subprocess.run(with_resolver(path, "true"), check=True, capture_output=True, timeout=60)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         pytest.skip("needs the right to mount")
     return path
 

@@ -1,7 +1,5 @@
 """Encrypted backups of a real cluster, by the built executables."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Where agents enforce memory (cgroups/mem), large values kill no member."""
 
-from __future__ import annotations
-
 import os
 from contextlib import contextmanager, suppress
 from pathlib import Path

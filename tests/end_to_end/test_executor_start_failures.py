@@ -1,7 +1,5 @@
 """If an executor fails before it reports anything, the status shows its output and the cause."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

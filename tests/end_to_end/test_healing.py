@@ -6,8 +6,6 @@ Most tests share one cluster of five.  etcd rejects a new member until the other
 connected for 5 s, so a new cluster for each test would mostly wait.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """Members in a Docker image, with Apache Mesos' own provisioner, isolators and launcher."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Writes that a reseed lost can be recovered from former members that return."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The real cluster of `make test`.  It runs on the Mesos and the etcd of `make run`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.end_to_end.reseeds import assert_reseed_guarantees, wait_for_reseed

@@ -1,7 +1,5 @@
 """etcd-mesos-local prints, injects faults and cleans up alike on Apache and embedded Mesos."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 The status tells the operator what to do.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

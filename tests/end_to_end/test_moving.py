@@ -1,7 +1,5 @@
 """A running external cluster is adopted and moved out again, while its clients keep writing."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """An older copy of the data, or an empty cluster, never replaces the newest copy."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

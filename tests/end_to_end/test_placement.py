@@ -1,7 +1,5 @@
 """Real members and their replacements are placed according to zones and constraints."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.end_to_end.clusters import RealCluster, local_cluster

@@ -1,7 +1,5 @@
 """An operator finds a mistake in the change log, and goes back to the moment before it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import time

@@ -1,7 +1,5 @@
 """After a power cut of a whole Apache Mesos, the cluster restarts from the agents' disks."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Clients that know only the proxy's address keep working when members and masters change."""
 
-from __future__ import annotations
-
 import os
 import signal
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """This version takes over, heals and restores clusters that the released version created."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

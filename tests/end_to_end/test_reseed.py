@@ -4,8 +4,6 @@ Acknowledged writes may be missing only as the reseed's report says.  In every t
 until the quorum is lost, and remembers what was acknowledged.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import suppress
 from pathlib import Path

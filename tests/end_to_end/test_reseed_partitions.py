@@ -1,7 +1,5 @@
 """Reseeds during network partitions, in which unreachable members may still be serving."""
 
-from __future__ import annotations
-
 import json
 import time
 from pathlib import Path

@@ -4,8 +4,6 @@ To catch a step, the tests block it: they suspend the executor, or make the memb
 gate before it starts.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from fcntl import LOCK_EX, LOCK_UN, flock

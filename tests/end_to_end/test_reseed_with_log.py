@@ -4,8 +4,6 @@ The cluster has TLS and users, and takes 200 writes a second.  The result is com
 acknowledged writes, and with the lost leader's data.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import AbstractContextManager
 from pathlib import Path

@@ -4,8 +4,6 @@ The restored cluster has every key and lease of the backup, and a new cluster ID
 bump revisions, they exceed all earlier ones.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """restore -prefix takes a backup first, and appears in the history."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

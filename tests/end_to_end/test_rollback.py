@@ -1,7 +1,5 @@
 """Keys that were deleted by mistake are restored in a running cluster."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A scheduler can be killed at any moment without disturbing the cluster or losing its state."""
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable, Mapping

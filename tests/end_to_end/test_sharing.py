@@ -1,7 +1,5 @@
 """Several clusters, and agents of all kinds, on one Apache Mesos that allocates once a second."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """A leader's disk or process becomes slow.  The cluster has TLS and users."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A cluster with TLS and users rejects clients without a certificate, and heals like any other."""
 
-from __future__ import annotations
-
 import shlex
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A running cluster enables TLS, disables it or changes its CA, and loses no acknowledged write."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Schedulers with TLS: another CA, the admin port, Mesos and ZooKeeper."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

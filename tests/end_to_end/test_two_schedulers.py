@@ -1,7 +1,5 @@
 """Several schedulers of one cluster, with real ZooKeeper: one acts, the others stand by."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import signal

@@ -1,7 +1,5 @@
 """Members that Mesos cannot reach are kept while they serve, and can be declared dead otherwise."""
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Enabling or disabling etcd's authentication does not disrupt a running cluster."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A scheduler whose -etcd-bin is older than the cluster does not launch it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Members move to persistent volumes of a real Mesos, restart from them, and release them."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

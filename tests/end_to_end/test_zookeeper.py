@@ -1,7 +1,5 @@
 """The built scheduler finds the Mesos master in ZooKeeper, and stores its record there."""
 
-from __future__ import annotations
-
 import json
 import signal
 from functools import partial
@@ -124,7 +122,7 @@ def framework_ids(master: str) -> list[str]:
     """Return the IDs of the frameworks that are connected to `master`."""
     try:
         state = json.loads(get(master, "/state")[1])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
     return [framework["id"] for framework in state["frameworks"] if framework["connected"]]
 

@@ -1,7 +1,5 @@
 """The flags that put members on persistent volumes, and the state of those volumes."""
 
-from __future__ import annotations
-
 import json
 
 from tests.end_to_end.schedulers import Stand

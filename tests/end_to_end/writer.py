@@ -7,8 +7,6 @@
 Every write creates a key that is never changed again, so each lost write can be detected.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import threading

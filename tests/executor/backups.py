@@ -1,7 +1,5 @@
 """Builders of the backup orders that a scheduler sends."""
 
-from __future__ import annotations
-
 from etcdmesos.protocol.orders import Backup, BackupKept, CancelBackup, Kept, Means, UploadTarget
 from tests.executor.world import TASK, World
 

@@ -1,7 +1,5 @@
 """An executor process with a real etcd, under a scripted agent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os
@@ -122,7 +120,7 @@ def status_data(status: dict[str, Any]) -> dict[str, str]:
 def process_exited(pid: int) -> bool:
     try:
         state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     # Some containers have no init process that reaps orphans.
     return state == "Z"

@@ -1,7 +1,5 @@
 """Launch a member on a Mesos cluster as a scheduler does, and read its status updates."""
 
-from __future__ import annotations
-
 import json
 import sys
 from base64 import b64decode

@@ -1,7 +1,5 @@
 """A simulated world in each phase of the executor's chart."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdmesos.executor import events as ev

@@ -1,7 +1,5 @@
 """Builders of a scheduler's reseed orders, and of worlds at each stage of a reseed."""
 
-from __future__ import annotations
-
 from etcdmesos.protocol.orders import (
     Discard,
     ExtendSnapshot,

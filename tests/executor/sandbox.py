@@ -3,8 +3,6 @@
 Data is represented by a label: "own", or "seed N" for the restored seed of generation N.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.executor.commands import (

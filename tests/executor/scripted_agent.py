@@ -3,8 +3,6 @@
 Events and responses have the same format as in the recordings of a real agent.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

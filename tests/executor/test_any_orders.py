@@ -3,8 +3,6 @@
 Afterwards a hold must still stop etcd, and a release must start it on the member's own data.
 """
 
-from __future__ import annotations
-
 import hypothesis.strategies as st
 from attrs import evolve
 from hypothesis.stateful import RuleBasedStateMachine, precondition, rule

@@ -1,7 +1,5 @@
 """In any sequence of events the executor's invariants hold, and a shutdown makes it exit."""
 
-from __future__ import annotations
-
 import hypothesis.strategies as st
 from attrs import evolve
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule

@@ -1,7 +1,5 @@
 """How an executor handles backup orders."""
 
-from __future__ import annotations
-
 from etcdmesos.executor.commands import SendBackup, SendMessage, StopBackup
 from etcdmesos.executor.events import KillAsked
 from etcdmesos.protocol.orders import BackupReport, Sending

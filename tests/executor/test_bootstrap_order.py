@@ -1,7 +1,5 @@
 """The members of a new cluster start one by one, so that they do not wait for each other."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How the executor of a TLS member creates its key, and obtains and renews its certificate."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """Each event in each phase of the executor's chart is handled, ignored or raises IllegalEvent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 

@@ -1,7 +1,5 @@
 """An executor tells every scheduler which copy of the data it holds."""
 
-from __future__ import annotations
-
 import base64
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The executor as a process, with a real etcd, under a scripted agent."""
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """The reason for etcd's exit is extracted from its log, and is safe to display."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Stories of a held member whose snapshot is extended with the change log."""
 
-from __future__ import annotations
-
 from etcdmesos.executor.commands import CancelWork, RestoreSeed, WriteExtended
 from etcdmesos.executor.events import KeptRemoved
 from etcdmesos.protocol.orders import ExecutorState, encode

@@ -1,7 +1,5 @@
 """An executor that holds data never exits by itself, because Mesos would delete the data."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

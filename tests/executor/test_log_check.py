@@ -1,7 +1,5 @@
 """The executor finds and reports the v2 requests and v2 data that block an upgrade of etcd."""
 
-from __future__ import annotations
-
 import base64
 import urllib.request
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The executor under a real agent: authentication, agent restarts and disk quotas."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

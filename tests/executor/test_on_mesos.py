@@ -1,7 +1,5 @@
 """The executor with a real etcd on either Mesos, launched as a scheduler launches it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A real executor process carries out the reseed orders that arrive through its agent."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """How an executor handles the orders of a reseed: snapshot, hold, measure, seed and release."""
 
-from __future__ import annotations
-
 import json
 import signal
 

@@ -1,7 +1,5 @@
 """Stories of a member that is launched to restore a backup: it waits, fetches, restores, serves."""
 
-from __future__ import annotations
-
 import signal
 
 import pytest

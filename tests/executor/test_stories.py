@@ -1,7 +1,5 @@
 """The executor's life cycle in the simulated `World`: launch, crashes, kills and agent outages."""
 
-from __future__ import annotations
-
 import json
 import signal
 

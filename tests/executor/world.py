@@ -4,12 +4,9 @@ They do only what the real ones can do.  The test decides when and in which orde
 and the world checks the invariants after every step.  It drives the controller only through `step`.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -58,8 +55,6 @@ from etcdmesos.protocol.orders import (
 )
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Exit, Step
 from tests.executor.sandbox import DataWork, Sandbox
-
-C = TypeVar("C", bound=Command)
 
 CONTROLLER = Controller()
 TASK = "etcd-1-1"
@@ -250,7 +245,7 @@ class World:
 
     # Actions of the environment
 
-    def pending_of(self, kind: type[C]) -> list[C]:
+    def pending_of[C: Command](self, kind: type[C]) -> list[C]:
         """Return the pending commands of type `kind`."""
         return [command for command in self.pending if isinstance(command, kind)]
 

@@ -1,7 +1,5 @@
 """Member lists, tasks and answers for the tests of finding a cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.tasks.labels import labels_of

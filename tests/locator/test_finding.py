@@ -1,7 +1,5 @@
 """Tests of choosing the cluster from the responses of the master, the scheduler and members."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the streaming JSON parser, with its input split at any position."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Any text that Mesos passes on can be parsed, and encoded again as JSON in UTF-8."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

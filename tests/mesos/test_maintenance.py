@@ -1,7 +1,5 @@
 """The maintenance schedule as the master sends it."""
 
-from __future__ import annotations
-
 import json
 import math
 

@@ -1,7 +1,5 @@
 """Tests of parsing the master's state, task list and role quotas."""
 
-from __future__ import annotations
-
 import json
 import tracemalloc
 from collections.abc import Iterable, Iterator, Mapping

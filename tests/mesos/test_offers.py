@@ -1,7 +1,5 @@
 """Offers as the master sends them."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

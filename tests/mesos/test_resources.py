@@ -1,7 +1,5 @@
 """Tests of arithmetic on Mesos resources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

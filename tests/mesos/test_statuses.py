@@ -1,7 +1,5 @@
 """Tests of parsing task statuses, and of which states prove that a task is dead."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The TaskInfo a member is launched with."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """Tests of reservations and volumes: only the member that they are for may use them."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

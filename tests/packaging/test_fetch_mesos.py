@@ -1,7 +1,5 @@
 """If Apache Mesos cannot run, its download says why in one line and exits with 0."""
 
-from __future__ import annotations
-
 import ctypes.util
 import platform
 import shutil

@@ -1,7 +1,5 @@
 """Messages between scheduler and executor survive encoding, and invalid ones are refused."""
 
-from __future__ import annotations
-
 import json
 import math
 from typing import Any

@@ -1,7 +1,5 @@
 """Drives the proxy's controller one event at a time."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.proxy import model as w

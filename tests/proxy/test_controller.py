@@ -1,7 +1,5 @@
 """Tests of when the proxy's controller starts, restarts and stops its front."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 

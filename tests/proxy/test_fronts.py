@@ -1,7 +1,5 @@
 """Tests of etcd's own fronts, run with the command lines that the proxy builds."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 curl localhost:23400/v1/openapi.json | python tests/released/api_enums.py >enums-RELEASE.json
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ Run on the source of a release, it prints the JSON that `test_surface.py` compar
     PYTHONPATH=RELEASE python tests/released/surface.py >tests/released/4a3379c.json
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import json
@@ -80,7 +78,7 @@ def parameter_names(value: Any) -> list[str]:
     """
     try:
         parameters = inspect.signature(value).parameters.values()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return []
     old = getattr(getattr(value, "__init__", None), "old_arguments", {})
     old |= getattr(value, "old_arguments", {})

@@ -1,7 +1,5 @@
 """A repository that 8a2d5d6 wrote still restores.  `write_repository.py` generated it."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 

@@ -6,8 +6,6 @@ NEW_FOLDER gets the target (`shop/`), its private key, and `moments.json` with e
 client after each write.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import shutil

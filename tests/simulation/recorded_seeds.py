@@ -1,7 +1,5 @@
 """Search for a seed whose world exposes a planted bug, and record it for test_planted_bugs.py."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

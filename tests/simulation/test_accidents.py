@@ -1,7 +1,5 @@
 """The real code recovers from ordinary accidents, and loses no write that it could keep."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The oracles find planted bugs that show only after the record was lost or rolled back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

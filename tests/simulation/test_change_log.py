@@ -1,7 +1,5 @@
 """The real code loses no write in the change log's rare scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

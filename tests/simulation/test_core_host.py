@@ -1,7 +1,5 @@
 """The virtual process keeps the real runtime's rules; it can be killed between any two commands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The scheduler replaces a member whose data differs, and damage spreads as in real etcd."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """On a volume, later tasks find the data that a reseed has set aside."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.addresses import AddressesChanged
 from etcdmesos.simulation.faults.records import RecordLostInPowerCut, RecordRolledBack

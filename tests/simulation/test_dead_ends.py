@@ -3,8 +3,6 @@
 Each test prints its world's trace, which pytest shows after a failure, or with `-s`.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The cluster keeps every write through full disks and slow log replays of any length."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The executor's reseed commands have the same effect in the simulation as with a real etcd."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.executor.events import MessageReceived

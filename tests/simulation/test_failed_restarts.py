@@ -1,7 +1,5 @@
 """Members have their data on reachable agents, but their ports are taken or their launches fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.status.why import why

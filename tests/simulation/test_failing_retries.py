@@ -1,7 +1,5 @@
 """Mesos has lost every member's task, and the restarts on the machines' new agents keep failing."""
 
-from __future__ import annotations
-
 from etcdmesos.simulation.faults.addresses import AddressesChanged
 from tests.simulation.scenarios.dead_ends import cluster_with_writes, status_text, wait_until
 

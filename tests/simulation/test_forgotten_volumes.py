@@ -3,8 +3,6 @@
 In every world with MOUNT disks, an oracle fails if the neighbour's data is destroyed.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.commands import Launch

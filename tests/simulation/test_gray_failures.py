@@ -1,7 +1,5 @@
 """The scheduler repairs members that are stuck or slow, and leaves all others alone."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

@@ -1,7 +1,5 @@
 """The event history stays complete across scheduler failovers."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from datetime import timedelta
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Every oracle runs, is rejected, or is reported as not run.  Skipped faults are reported, too."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Generator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A large or busy cluster without a fault keeps its clients, its members and its leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.simulation.schedule import settle

@@ -1,7 +1,5 @@
 """The data that a reseed left behind is found and kept, however its members return."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """-rebuild-record brings a cluster back from its disks when no quorum runs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A scheduler's model does not keep growing while it runs for months."""
 
-from __future__ import annotations
-
 import pickle
 
 from etcdmesos.cluster.observe.tasks import MAX_FORMER_TASKS

@@ -1,7 +1,5 @@
 """Repairs and operator requests finish, at whichever save the scheduler is killed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

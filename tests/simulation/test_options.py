@@ -1,7 +1,5 @@
 """A setting means the same in a simulated scheduler as in a real one."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """A record from before a reseed or restore does not restart the former members."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -3,8 +3,6 @@
 Each bug has either a scenario in `SCENARIOS` or a seed in `recorded_seeds.json`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The real proxy stays with its own cluster.  The oracles judge every write of these scenarios."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.simulation.faults.proxy import ProxyRestarted

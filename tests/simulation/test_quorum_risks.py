@@ -1,7 +1,5 @@
 """The real code handles the scenarios in `scenarios/quorum_risks.py`."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.status.why import reasons
 from etcdmesos.simulation.schedule import settle

@@ -1,7 +1,5 @@
 """The real code handles faults whose timing random schedules seldom produce."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

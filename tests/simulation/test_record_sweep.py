@@ -1,7 +1,5 @@
 """A few cases of the record sweep, and its judge.  `make sweep` runs all cases."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.errors import BadUsage

@@ -1,7 +1,5 @@
 """A partial test run draws the same hypothesis examples as a full run."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

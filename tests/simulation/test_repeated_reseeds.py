@@ -1,7 +1,5 @@
 """A cluster of one is reseeded whenever its address changes.  Then an earlier record returns."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.simulation.faults import registered

@@ -1,7 +1,5 @@
 """The oracles do not blame the scheduler for a record that a fault has lost or rolled back."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.availability import State
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options

@@ -1,7 +1,5 @@
 """Tests of restores from backups after all members of a simulated cluster have died."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Data that was not found, or whose member was declared dead, is used again when it returns."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

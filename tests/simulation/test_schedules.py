@@ -3,8 +3,6 @@
 The real code passes them, the same seed gives the same trace, and an impossible world is rejected.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import subprocess

@@ -1,7 +1,5 @@
 """The report on what a configuration survives agrees with the guarantees and with real clusters."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

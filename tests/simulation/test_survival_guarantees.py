@@ -1,7 +1,5 @@
 """Whatever the settings, the survival report says what docs/guide/concepts.md guarantees."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

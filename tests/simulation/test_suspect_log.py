@@ -1,7 +1,5 @@
 """A change log read from a corrupt leader is never restored.  The oracles check each snapshot."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.backups.purpose import FOR_CHANGE_LOG

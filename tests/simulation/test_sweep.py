@@ -1,7 +1,5 @@
 """A sample of the sweep keeps every invariant; `make sweep` runs all of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.errors import BadUsage

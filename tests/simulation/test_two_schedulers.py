@@ -1,7 +1,5 @@
 """Tests of failovers and uninstalls in a world with an active and a standby scheduler."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The undo of a rollback has every acknowledged write, or the result says what it may lack."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.backups.moment import END

@@ -1,7 +1,5 @@
 """Members that Mesos or the record has lost track of keep their data while it may be needed."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.settings import RunMode

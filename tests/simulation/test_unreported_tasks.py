@@ -1,7 +1,5 @@
 """A new master reports nothing for ten minutes about an agent that has not registered again."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.record import Step

@@ -3,8 +3,6 @@
 The oracles check that no acknowledged write is lost.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 The scheduler and Mesos have their default timeouts.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from itertools import groupby, pairwise

@@ -1,7 +1,5 @@
 """A simulated world that keeps the event history, for tests of what operators see."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Runs a scheduler's core and its admin interface, without Mesos or etcd."""
 
-from __future__ import annotations
-
 import http.client
 import threading
 import time

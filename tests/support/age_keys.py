@@ -1,7 +1,5 @@
 """Keys for encrypted backups, and the `age` program."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """CA certificates as an operator's own PKI issues and renews them."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from pathlib import Path

@@ -4,8 +4,6 @@ The time includes the test's child processes once they have exited.  A server th
 share therefore counts towards the last of them.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 

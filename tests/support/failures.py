@@ -1,7 +1,5 @@
 """Prints the name of a failed test at once, so that a run which is cut off still shows it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.flaky import TIMED_OUT

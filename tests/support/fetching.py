@@ -1,7 +1,5 @@
 """Servers and programs that tests download into `.cache/`, and what happens if one is missing."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

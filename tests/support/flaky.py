@@ -5,8 +5,6 @@ kept in `.cache/flaky/`.  A failed assertion is never retried, and more than `MA
 fail the run.
 """
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import re

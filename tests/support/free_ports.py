@@ -5,8 +5,6 @@ process reserves whole blocks, by binding a block's first port on an address tha
 However the process exits, the block is free again, and no file is left.
 """
 
-from __future__ import annotations
-
 import atexit
 import random
 import socket

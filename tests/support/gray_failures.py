@@ -1,7 +1,5 @@
 """Makes a running etcd slow without stopping it.  Each failure lasts until its block ends."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

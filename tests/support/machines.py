@@ -4,8 +4,6 @@ It is a TCP relay to a server.  While it is off, a socket filter drops every pac
 so connections get no answer, and the kernel acknowledges nothing on those that are open.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

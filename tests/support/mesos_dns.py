@@ -6,8 +6,6 @@ Each port of a running task's DiscoveryInfo gets the record
 prefix `_<port name>.`.  Labels and visibility are ignored.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 import struct

@@ -1,7 +1,5 @@
 """A fake DNS resolver, whose lookups a test can make hang."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Iterator

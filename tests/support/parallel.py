@@ -6,8 +6,6 @@ for real processes, so each is its own unit, unless they share a fixture or put 
 The number of workers follows from the machine, and about half of them run whole clusters.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

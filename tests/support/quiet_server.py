@@ -1,7 +1,5 @@
 """An HTTP server for tests whose clients may be killed or cut off during a request."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import sys

@@ -4,8 +4,6 @@ The binaries lie in `.cache/etcd/<version>/` (`make etcd` puts them there);
 ETCD_MESOS_TEST_ETCD names another folder of that form.  Nothing here is used by the package.
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import re
@@ -176,7 +174,7 @@ class EtcdProcess:
             try:
                 connection.request("GET", "/members")
                 return connection.getresponse().status == 200
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
     def status(self) -> MemberHealth:

@@ -10,8 +10,6 @@
 Where it can't run, tests that ask for it are skipped.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 from collections.abc import Iterator, Mapping

@@ -4,8 +4,6 @@
 here is used by the package.
 """
 
-from __future__ import annotations
-
 import atexit
 import http.client
 import shutil
@@ -147,7 +145,7 @@ class SwiftServer:
         try:
             connection.request("GET", "/")
             connection.getresponse()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         else:
             return True

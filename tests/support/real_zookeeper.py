@@ -4,8 +4,6 @@
 and the servers, which can freeze or cut off just that client.  The package uses nothing here.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import random

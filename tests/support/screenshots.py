@@ -4,8 +4,6 @@ It runs a real cluster with backups and a client, and switches off the leader's 
 example shows the cluster during that incident, and the picture shows it after the repair.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

@@ -7,8 +7,6 @@
 The patterns match test IDs below tests/.  A test that none matches runs in CI.
 """
 
-from __future__ import annotations
-
 import fnmatch
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """Tests the plugins that select, skip, retry and distribute tests, by running a small project."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

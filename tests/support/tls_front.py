@@ -1,7 +1,5 @@
 """A proxy that terminates TLS in front of a plain TCP server."""
 
-from __future__ import annotations
-
 import select
 import socket
 import socketserver

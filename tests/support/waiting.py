@@ -1,7 +1,5 @@
 """The tests' common timeout, and a function that waits for a condition."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any

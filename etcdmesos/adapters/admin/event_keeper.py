@@ -7,8 +7,6 @@ line is written again to the open piece.  If a scheduler is killed, the events o
 and the repeats of its last minute may be missing.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import re
@@ -228,7 +226,7 @@ def _decode_entries(data: bytes) -> Iterator[Entry]:
     for line in data.splitlines():
         try:
             yield Entry.from_v1_json(json.loads(line))
-        except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
+        except ValueError, KeyError, TypeError, AttributeError, OverflowError:
             continue
 
 

@@ -4,8 +4,6 @@ It has this scheduler's events, and those loaded from the store when the schedul
 `etcdmesos.cluster.status` decides what counts as an event.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import secrets

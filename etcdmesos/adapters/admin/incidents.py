@@ -3,8 +3,6 @@
 Nothing is stored for them, so they last as long as their events.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 The scheduler does this because it has the credentials for both.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping

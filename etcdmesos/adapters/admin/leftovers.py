@@ -1,7 +1,5 @@
 """Passes the snapshot of a former member on from its sandbox, for `etcd-mesos-ctl lost-writes`."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from starlette.responses import Response, StreamingResponse

@@ -4,8 +4,6 @@ The active scheduler reads each member's /metrics every few seconds and computes
 stores them next to the record, so that the next active scheduler can continue the graphs.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re
@@ -326,7 +324,7 @@ class LoadMonitor:
             text = response.body.decode(errors="replace")
             _, read_at = self._snapshot()
             return Reading.parse(text, read_at)
-        except (GatewayError, BadUsage, ValueError):
+        except GatewayError, BadUsage, ValueError:
             return None
 
     def load(self) -> None:

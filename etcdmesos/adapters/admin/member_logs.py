@@ -1,7 +1,5 @@
 """Reads the members' logs from their sandboxes, whenever the admin interface is asked for them."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

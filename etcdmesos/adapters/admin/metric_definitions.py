@@ -3,8 +3,6 @@
 Alerts depend on the names and labels, so those never change.
 """
 
-from __future__ import annotations
-
 from etcdmesos.adapters.http.prometheus import Group, Metric
 
 _MEMBER = ("member", "hostname")

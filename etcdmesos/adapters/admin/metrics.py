@@ -1,7 +1,5 @@
 """Serves GET /metrics: reads the values for `metric_definitions.py` at every scrape."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Builds the OpenAPI document of /v1 from openapi.yaml, with one or two paths per operation."""
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Each entry of OPERATIONS gets a path under / and under /v1/operations, and appea
 document.  `etcdmesos.cluster.requests` implements the operations.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable, Mapping

@@ -3,8 +3,6 @@
 `etcdmesos.cluster.requests` decides what they do.
 """
 
-from __future__ import annotations
-
 import hmac
 import json
 import socket
@@ -208,7 +206,7 @@ def json_object(text: str | bytes, name: str) -> Mapping[str, Any]:
     """Parse a JSON object.  Raises Refused, with a message that calls the text `name`."""
     try:
         parsed = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         parsed = None
     if not isinstance(parsed, dict):
         raise Refused(400, f"{name} must be a JSON object")

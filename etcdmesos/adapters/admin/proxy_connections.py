@@ -1,7 +1,5 @@
 """Decides which proxies may connect to the admin port, and keeps their connections open."""
 
-from __future__ import annotations
-
 import resource
 import socket
 import time

@@ -1,7 +1,5 @@
 """Keeps the latest report of each proxy in memory.  Reports are never logged or saved."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable

@@ -4,8 +4,6 @@
 Requests that change something are in `posts.py`.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import re
 import threading

@@ -1,7 +1,5 @@
 """Serves GET /stats, which every proxy requests every 2 s over a connection that stays open."""
 
-from __future__ import annotations
-
 import math
 
 from starlette.requests import Request

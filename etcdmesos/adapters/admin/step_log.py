@@ -1,7 +1,5 @@
 """Reports each step of the scheduler to its log, and to the event log behind GET /events."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ The number of streams is limited: the port serves 256 connections, and a supervi
 must still get one.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any

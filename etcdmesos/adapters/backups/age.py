@@ -4,8 +4,6 @@ The only module that imports pyrage, which is compiled and must stay out of exec
 is constant.  No error contains a private key.
 """
 
-from __future__ import annotations
-
 import io
 import itertools
 import math
@@ -135,9 +133,7 @@ class _AgeFailed(EtcdMesosError):
     """pyrage raised an error."""
 
 
-def _pipe_through(
-    run: Callable[[_Pipe], None], blocks: Iterable[bytes]
-) -> Generator[bytes, None, None]:
+def _pipe_through(run: Callable[[_Pipe], None], blocks: Iterable[bytes]) -> Generator[bytes]:
     """Call `run` on a thread, feed it `blocks`, and yield the data that it writes."""
     pipe = _Pipe()
     source = filter(None, blocks)

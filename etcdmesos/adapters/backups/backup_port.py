@@ -4,8 +4,6 @@ They run one after the other, on a thread of their own.  Deletions have another 
 backup waits for them.  The target is opened when it is first needed, and again after a failure.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The listing decides what exists.  The newest manifests of each framework are alw
 target.  Older ones come from memory, else from the index, else from the target.
 """
 
-from __future__ import annotations
-
 import calendar
 import contextlib
 import time

@@ -3,8 +3,6 @@
 Backups, segments and reseeds never wait for this.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Sequence
 from functools import cache
@@ -185,7 +183,7 @@ class Checker:
                 self._log.read(folder, plan.base.cluster_id, extent)
                 if encrypted and self._read_segment_start(folder, extent) != age.MAGIC:
                     fault = Fault(f"{path} is not encrypted")
-            except (BadSegment, Withheld):
+            except BadSegment, Withheld:
                 self._unusable_paths.add(path)
             except NoKey:
                 # This is expected only if the log is encrypted and this scheduler lacks the key.
@@ -202,7 +200,7 @@ class Checker:
         try:
             with log_folder.read(extent.file_name, seconds=SHORT_LIMITS.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
-        except (NotThere, Withheld):
+        except NotThere, Withheld:
             self._unusable_paths.add(segment_path(folder, extent))
             return b""
 

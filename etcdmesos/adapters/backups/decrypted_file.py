@@ -1,7 +1,5 @@
 """A snapshot file on this machine that may be encrypted, for programs that need it in plaintext."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Restores a backup into a scratch etcd, and checks what it holds.  The cluster is not touched."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import threading

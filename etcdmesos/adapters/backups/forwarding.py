@@ -4,8 +4,6 @@ The executor is given a URL on the scheduler instead of one at the target.  The 
 tell the difference, except that the verified manifest says how the backup is stored.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 import time

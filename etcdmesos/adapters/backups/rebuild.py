@@ -1,7 +1,5 @@
 """Builds a snapshot for a point in time from a backup and its change log."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 
@@ -90,7 +88,7 @@ def rebuild(
             )
         except NotReadable as error:
             raise Damaged(f"{base.name} cannot be read: {error}") from None
-        except (Compacted, MissingRevision):
+        except Compacted, MissingRevision:
             raise not_covered_error(Moment(revision=plan.revision), [plan.log]) from None
         result.replace(path)
     caveats = evolve(
@@ -182,7 +180,7 @@ def _fetch_snapshot_with_users(
                 repository.fetch(other, path, seconds=seconds)
                 # Check that the snapshot really has the users that its manifest lists.
                 return None if users.differs_from(read_snapshot_facts(path).users) else path
-            except (Damaged, NotReadable):
+            except Damaged, NotReadable:
                 continue
     return None
 

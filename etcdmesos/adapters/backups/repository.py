@@ -3,8 +3,6 @@
 A backup is complete once it has a manifest, which is written only after the snapshot is verified.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os

@@ -4,8 +4,6 @@ It listens on Unix sockets in that folder, so other users of the machine cannot 
 the snapshot has users, it accepts a token for root that is signed with a random key.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import fcntl

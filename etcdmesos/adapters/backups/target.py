@@ -1,21 +1,17 @@
 """What every backup target can do, and the errors that it raises."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from etcdmesos.adapters.background import run_in_thread
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.protocol.orders import UploadTarget
-
-T = TypeVar("T")
 
 SHORT_LIMITS = Limits(idle=10.0, total=30.0)
 """The timeouts for every request that does not transfer a snapshot."""
@@ -133,7 +129,7 @@ def delete_each(files: Sequence[str], delete: Callable[[str], None]) -> None:
         share.result()
 
 
-def read_each(names: Sequence[str], read: Callable[[str], T]) -> list[T]:
+def read_each[T](names: Sequence[str], read: Callable[[str], T]) -> list[T]:
     """Return the result of `read` for each name, in order.  Long lists are read in parallel."""
     if len(names) <= _MAX_SEQUENTIAL_READS:
         return [read(name) for name in names]

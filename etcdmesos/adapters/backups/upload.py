@@ -5,8 +5,6 @@ constant.  This module runs in the executor, so it may use only the standard lib
 upload's URLs and headers are secrets, and never appear in a log or an error.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import hashlib
@@ -153,7 +151,7 @@ def _copy_with_md5(blocks: Iterator[bytes], file: IO[bytes]) -> str:
     return base64.b64encode(md5.digest()).decode()
 
 
-def _prefetch(parts: Iterator[_Part]) -> Generator[_Part, None, None]:
+def _prefetch(parts: Iterator[_Part]) -> Generator[_Part]:
     """Yield `parts`.  While the caller uses one, another thread buffers the next."""
     ready: queue.SimpleQueue[_Part | BaseException | None] = queue.SimpleQueue()
 
@@ -195,7 +193,7 @@ class _PartUploader:
             for pause in RETRY_DELAYS:
                 try:
                     return self._put_buffered(part)
-                except (_TargetBusy, RequestFailed):
+                except _TargetBusy, RequestFailed:
                     if time.monotonic() + pause > self.deadline:
                         raise
                 self._wait(pause)

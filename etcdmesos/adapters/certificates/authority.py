@@ -4,8 +4,6 @@ This needs `cryptography`, a compiled library that is slow to import, so import 
 `etcdmesos.certificates.contents` decides what a certificate contains.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import ssl
 import threading
@@ -298,7 +296,7 @@ def _read_ca_key(key_file: str) -> PrivateKey:
     try:
         key_pem = read_private_key(key_file, f"-ca-key-file={key_file}")
         key = serialization.load_pem_private_key(key_pem, None)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
     if not isinstance(key, PrivateKey):
         raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
@@ -327,7 +325,7 @@ def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
         certificate.verify_directly_issued_by(issuer)
     except InvalidSignature:
         return False
-    except (ValueError, TypeError, UnsupportedAlgorithm):  # the signature cannot be checked
+    except ValueError, TypeError, UnsupportedAlgorithm:  # the signature cannot be checked
         return issuer.subject == certificate.issuer
     return True
 
@@ -351,7 +349,7 @@ def _has_ip_constraints(certificate: x509.Certificate) -> bool:
 def _parse_public_key(pem: bytes) -> PublicKey:
     try:
         key = serialization.load_pem_public_key(pem)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise BadPublicKey("it is not a public key in PEM format") from None
     if not isinstance(key, PublicKey):
         raise BadPublicKey("it is neither an ECDSA nor an RSA key")

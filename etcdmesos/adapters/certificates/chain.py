@@ -1,7 +1,5 @@
 """Finds the CA certificates on which a process depends, with only the standard library."""
 
-from __future__ import annotations
-
 import ssl
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 Every explanation begins with the file's path, and ends with the remedy.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

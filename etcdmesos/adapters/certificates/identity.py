@@ -3,8 +3,6 @@
 Executors import this module, so it uses only the standard library's TLS support.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import re

@@ -4,8 +4,6 @@ python-etcd3 accepts only one host, but gRPC accepts a list of addresses and fai
 them.  Both libraries are slow to import, so import this module only when it is first needed.
 """
 
-from __future__ import annotations
-
 import queue
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Stops the writes of a cluster with an alarm, and allows them again."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.http import GatewayError, Outcome
 from etcdmesos.etcd.members import Alarm, MemberHealth

@@ -3,8 +3,6 @@
 This module changes nothing in the cluster, and makes no decisions.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

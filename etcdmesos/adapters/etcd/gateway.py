@@ -5,13 +5,11 @@ library except attrs.  `grpc_gateway` makes the same calls through python-etcd3.
 and decisions belong to the callers.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, field, frozen
 
@@ -52,7 +50,6 @@ __all__ = [
     "host_and_port",
 ]
 
-T = TypeVar("T")
 
 FUTURE_REVISION = 2**63 - 1
 """A request for the hash of this revision shows whether etcd needs a user, and is not logged."""
@@ -466,7 +463,7 @@ def _parse_member(entry: dict[str, Any]) -> ListedMember:
     )
 
 
-def _parse_or_raise(parse: Callable[[], T]) -> T:
+def _parse_or_raise[T](parse: Callable[[], T]) -> T:
     """Return `parse()`, or raise GatewayError if the response that it parses is malformed."""
     try:
         return parse()

@@ -4,8 +4,6 @@ The JSON gateway sends a snapshot five times slower, and has no HashKV in etcd 3
 read only as fast as the caller consumes the messages.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import time
@@ -62,7 +60,7 @@ def call_grpc(
     user_token: str = "",
     tls_identity: IdentityProvider | None = None,
     announced_length: int | None = None,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Send the protobuf message `request`, and yield the responses until etcd ends the stream.
 
     `idle_seconds` limits each silence, and `seconds` the whole call.  `announced_length` is sent

@@ -5,8 +5,6 @@ Each call has its own channel, so it waits for no back-off, uses the current cer
 gets a connection that has died unnoticed.  That costs 1.3 ms more CPU time than a reused channel.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from typing import Any

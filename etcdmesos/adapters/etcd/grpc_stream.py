@@ -8,8 +8,6 @@ grpcio also discards the messages that it has received, but not handed out, when
 breaks.  Those are the last writes of a member that has died, which the change log needs most.
 """
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket
@@ -59,7 +57,7 @@ def stream_batches(
     user_token: str,
     tls_identity: IdentityProvider | None,
     cancellation: Cancellation,
-) -> Generator[list[bytes], None, None]:
+) -> Generator[list[bytes]]:
     """Send `request`, and yield the responses in batches.
 
     Only the first response has a time limit, of `first_within` seconds.  This always ends by
@@ -139,7 +137,7 @@ class _Reader:
                 if not block:
                     raise StreamFailed(CONNECTION_LOST)
                 self._frames += block
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             pass
         except OSError as error:
             raise StreamFailed(reason_of(error)) from error

@@ -4,8 +4,6 @@ That library, BoringSSL, is stricter than those of etcd and Python.  So etcdctl 
 other requests may work with the same member.
 """
 
-from __future__ import annotations
-
 import re
 
 IP_CONSTRAINTS = (

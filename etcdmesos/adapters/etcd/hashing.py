@@ -4,8 +4,6 @@ A member applies no writes during HashKV, which takes a hundred times longer if 
 in memory.  So each member first reads its database through the Hash call, which blocks nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

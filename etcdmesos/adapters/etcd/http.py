@@ -3,8 +3,6 @@
 A failure is raised as a GatewayError, which says whether the request may have had an effect.
 """
 
-from __future__ import annotations
-
 import enum
 import time
 from collections.abc import Callable, Mapping

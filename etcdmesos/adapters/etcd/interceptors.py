@@ -1,7 +1,5 @@
 """gRPC interceptors that retry a rejected call on another member or with a new token."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ If a member does not respond, the next one is tried.  `etcdmesos.backups.keys` d
 restore.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -3,8 +3,6 @@
 etcd does not report them, but it rejects oversized requests.  None of these requests is executed.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from contextlib import suppress

@@ -9,8 +9,6 @@ take over a socket.  Hashes use `grpc_call`, because etcd-mesos-ctl shares their
 These ports make no decisions: they report a failed call, and never retry it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor, wait

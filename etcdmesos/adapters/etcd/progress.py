@@ -1,7 +1,5 @@
 """Proves that a quorum commits."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, Outcome
 from etcdmesos.adapters.etcd.http import GatewayTimeout
 from etcdmesos.etcd.errors import CORRUPT_ERROR

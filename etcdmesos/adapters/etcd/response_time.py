@@ -3,8 +3,6 @@
 The request needs no disk, no quorum and no user, so it shows only whether the process gets to run.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 import time
@@ -37,7 +35,7 @@ def response_delay(
             if not connection.recv(4096):
                 return None
             elapsed = time.monotonic() - started_at
-    except (NotConnected, OSError):
+    except NotConnected, OSError:
         return None
     round_trip: float = _TCP_INFO_RTT.unpack(info)[0] / 1e6
     return max(0.0, elapsed - _MAX_ROUND_TRIPS * round_trip)

@@ -6,8 +6,6 @@ size.  The caller stores the bytes and handles an interrupted stream; nothing is
 etcd serves a snapshot even without a quorum or under the NOSPACE alarm, but a 3.4 learner does not.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Generator, Iterator
 from types import TracebackType
@@ -110,7 +108,7 @@ class LiveSnapshot:
         yield ready
         yield trailing_hash
 
-    def _read_blobs(self) -> Generator[tuple[bytes, int], None, None]:
+    def _read_blobs(self) -> Generator[tuple[bytes, int]]:
         """Yield each message's data, and the number of bytes that remain before the hash."""
         try:
             for message in self._messages:

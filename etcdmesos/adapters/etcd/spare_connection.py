@@ -5,8 +5,6 @@ ones.  Without a connection of its own, a probe could not tell such a member fro
 other probes use a new connection, because that also tests the route and the certificates.
 """
 
-from __future__ import annotations
-
 import http.client
 import socket
 import threading

@@ -4,8 +4,6 @@ A timeout runs on while the process is suspended or short of CPU time.  It then 
 member has answered, or before the request was sent.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A TTL is requested after every put, because a client may grant a lease's ID agai
 One answer serves all puts that arrived before the request.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections import OrderedDict

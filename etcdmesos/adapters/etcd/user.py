@@ -11,20 +11,16 @@ timeout.  So only one login runs at a time, and it continues after its caller ha
 Otherwise, abandoned and repeated logins could keep etcd so busy that none of them finishes.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from functools import partial
-from typing import TypeVar
 
 from etcdmesos.adapters.etcd.http import GatewayError, GatewayTimeout, Outcome
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.errors import login_may_help
 
-T = TypeVar("T")
 Authenticate = Callable[[str, str], tuple[str, str]]
 """A function from name and password to a token and the cluster's ID.
 
@@ -95,7 +91,7 @@ class EtcdUser:
         if token == self._token and pause_is_over and login_may_help(error, token):
             self._token_rejected = True
 
-    def call_with_token(
+    def call_with_token[T](
         self, call: Callable[[str], T], authenticate: Authenticate, seconds: float
     ) -> T:
         """Return `call(token)`.  If access is denied, log in within `seconds` and retry once.

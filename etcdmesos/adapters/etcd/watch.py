@@ -4,8 +4,6 @@ The watch starts at the last revision that the caller has, and drops it.  etcd 3
 leaves out the deletes of a compacted revision, so that must never be the first one that counts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time
@@ -175,7 +173,7 @@ class Watch:
 
     def _open_stream(
         self, member: WatchedMember, token: str
-    ) -> tuple[list[bytes], Generator[list[bytes], None, None]]:
+    ) -> tuple[list[bytes], Generator[list[bytes]]]:
         """Wait until etcd accepts the watch, and return the first responses and the stream."""
         stream = stream_batches(
             self._client_url,

@@ -3,8 +3,6 @@
 The gRPC calls share one connection.  None of them writes to the raft log.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import threading
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import groupby
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 from cryptography import x509
@@ -33,7 +31,6 @@ from etcdmesos.backups.changes import Change, Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.errors import is_access_denied, is_auth_disabled_error
 
-T = TypeVar("T")
 rpc: Any = etcdrpc
 
 LEASE_SECONDS = 5.0
@@ -106,7 +103,7 @@ class WatchedMember:
         by_number = groupby(response.events, attrgetter("kv.mod_revision"))
         return [_revision_of(number, events) for number, events in by_number]
 
-    def with_token(self, call: Callable[[str], T], seconds: float) -> T:
+    def with_token[T](self, call: Callable[[str], T], seconds: float) -> T:
         """Return `call(token)` with the user's token, or "" without a user.
 
         Raises GatewayError.

@@ -7,8 +7,6 @@ members.  With TLS, only members and schedulers may use that URL, so other clien
 for its own identity.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import time
@@ -234,7 +232,7 @@ def read_followers(
             )
             for member_id, progress in raft["progress"].items()
         }
-    except (GatewayError, ValueError, KeyError, TypeError, AttributeError):
+    except GatewayError, ValueError, KeyError, TypeError, AttributeError:
         return {}
 
 

@@ -4,8 +4,6 @@ The file is not mapped into memory: mapped pages count as resident, and a read e
 file kills the process.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

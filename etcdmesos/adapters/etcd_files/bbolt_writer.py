@@ -3,8 +3,6 @@
 Only one unfinished page per level of a tree is held in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import BinaryIO
 

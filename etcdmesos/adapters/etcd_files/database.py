@@ -3,8 +3,6 @@
 A snapshot is etcd's database.  Only the requested parts are read into memory.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, contextmanager

@@ -1,7 +1,5 @@
 """The revision, the compaction and the users' state of etcd's database, read from a few pages."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader

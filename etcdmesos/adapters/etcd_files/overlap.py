@@ -4,8 +4,6 @@ The change log has only committed writes.  A snapshot may end in writes that a l
 replaced (`etcd/raft_log.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, groupby
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Encodes and decodes the protobuf fields that etcd's messages need: numbers and byte strings."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ leaves are copied whole, and new leaves follow them.  Memory grows only with the
 TTLs, and the same input always gives the same bytes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import sqlite3

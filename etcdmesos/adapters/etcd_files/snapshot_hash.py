@@ -4,8 +4,6 @@ etcd ends a snapshot with the SHA-256 of everything before it, so any reader can
 was truncated or changed.  This module does no I/O.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 HASH_BYTES = hashlib.sha256().digest_size

@@ -1,7 +1,5 @@
 """Finds the alarms in a snapshot."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 

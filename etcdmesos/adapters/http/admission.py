@@ -5,8 +5,6 @@ and the rest of the process, because Python runs one thread at a time.  With a l
 a flood of one delays neither the others nor an operator's command.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack

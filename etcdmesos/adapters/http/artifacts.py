@@ -11,8 +11,6 @@ The fetcher caches by URL; because the URL holds the hash, no agent runs an outd
 Programs need no authentication, so they must hold no secret.  A backup does: see `Relay`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib
@@ -29,7 +27,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import IO, Generic, TypeVar
+from typing import IO
 from urllib.parse import quote
 
 from attrs import frozen
@@ -203,15 +201,14 @@ def _copy_and_hash(original: IO[bytes]) -> _Artifact:
         raise
 
 
-_Action = TypeVar("_Action")
 SnapshotOpener = Callable[[], AbstractContextManager[Iterator[bytes]]]
 """Opens a snapshot to be read once, from its first byte to its last.  Raises EtcdMesosError."""
 
 
-class Ticket(Generic[_Action]):
+class Ticket[Action]:
     """A random key for a URL, which permits `action` for `seconds`."""
 
-    def __init__(self, action: _Action, seconds: float) -> None:
+    def __init__(self, action: Action, seconds: float) -> None:
         self.action = action
         self.key = secrets.token_urlsafe(_KEY_BYTES)
         self._until = time.monotonic() + seconds

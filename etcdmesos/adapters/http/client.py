@@ -5,8 +5,6 @@ cancellation from another thread.  The caller interprets the status.  No error m
 URL, a header or a body, because those may hold credentials.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client
@@ -361,7 +359,7 @@ def _prepare_request(
         client.putheader("Host", target.netloc.rpartition("@")[2])
         for name, value in headers.items():
             client.putheader(name, value)
-    except (http.client.HTTPException, ValueError):
+    except http.client.HTTPException, ValueError:
         # The original error quotes the invalid value, which may be a secret.
         raise NotConnected("the address or a header contains invalid characters") from None
     return client

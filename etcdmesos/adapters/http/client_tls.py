@@ -1,7 +1,5 @@
 """Adds TLS to a client's connection, and leaves no socket open if that fails."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import traceback

@@ -4,8 +4,6 @@ Such a machine is silent: it does not even refuse a connection.  It may cost abo
 the TCP handshake is judged, which the kernel answers however slow the server is.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

@@ -1,7 +1,5 @@
 """Serves one HTTP connection, and closes it if its client sends or reads too slowly."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

@@ -3,8 +3,6 @@
 A daemon runs for months, and must still reach its servers when DNS fails for some minutes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -6,8 +6,6 @@ The key is random, is sent only in a framework message, and is good for one requ
 stored here, and the executor is read only as fast as the receiver takes the blocks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading
@@ -124,7 +122,7 @@ class _Body:
             return asyncio.run_coroutine_threadsafe(reading, self._loop).result(IDLE_SECONDS)
         except TimeoutError:
             raise UploadInterrupted(f"the executor sent nothing for {IDLE_SECONDS:g} s") from None
-        except (ClientDisconnect, CancelledError):
+        except ClientDisconnect, CancelledError:
             raise UploadInterrupted("the connection to the executor was lost") from None
         except RuntimeError:  # the event loop is closed
             reading.close()

@@ -5,8 +5,6 @@ alive.  Connections are counted when they are accepted, because asyncio notifies
 after the TLS handshake.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Opens listening sockets, and explains why that fails."""
 
-from __future__ import annotations
-
 import errno
 import socket
 
@@ -14,7 +12,7 @@ def listen_ip_address(host: str) -> str:
     """Return the IP address that `listen` binds for `host`, or "" if it cannot be resolved."""
     try:
         _family, (ip, _port) = _resolve_listen_address(host, 0)
-    except (socket.gaierror, UnicodeError):
+    except socket.gaierror, UnicodeError:
         return ""
     return ip
 

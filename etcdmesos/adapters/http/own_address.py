@@ -1,7 +1,5 @@
 """Finds this machine's address in the routing table, and classifies errors about addresses."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

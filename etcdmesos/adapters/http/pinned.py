@@ -6,8 +6,6 @@ ignore the fragment and use plain HTTP.  Executors import this module, so it nee
 besides the standard one.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote, unquote
 
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider

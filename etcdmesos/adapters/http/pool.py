@@ -1,7 +1,5 @@
 """Idle connections, kept open for the next request to the same server."""
 
-from __future__ import annotations
-
 import socket
 import threading
 import time

@@ -1,7 +1,5 @@
 """Turns the definitions and current values of metrics into a page for Prometheus."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
 

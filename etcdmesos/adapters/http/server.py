@@ -5,8 +5,6 @@ logged.  Routes belong to the application.  Client timeouts are in `connection.p
 connection limit is in `limited_listener.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math

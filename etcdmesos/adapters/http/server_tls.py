@@ -1,7 +1,5 @@
 """The TLS of the HTTP server's connections, on a port for HTTPS or for both HTTP and HTTPS."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from asyncio.sslproto import SSLProtocol

@@ -1,7 +1,5 @@
 """Reads the Mesos master on a thread, so that a hung master does not hold up a proxy's lookups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Sends the requests of `locator.finder` to the schedulers, the Mesos master and the members."""
 
-from __future__ import annotations
-
 import json
 import math
 import random

@@ -1,7 +1,5 @@
 """Keeps a proxy's memory of its cluster in a file.  The proxy also works without the file."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import secrets
@@ -118,7 +116,7 @@ def _decode(data: bytes, owner: list[str]) -> Memory:
             client_url_by_id=fields["client_url_by_id"],
             corrupt_member_ids=frozenset(fields["corrupt_member_ids"]),
         )
-    except (json.JSONDecodeError, UnicodeError, KeyError, TypeError, RecursionError):
+    except json.JSONDecodeError, UnicodeError, KeyError, TypeError, RecursionError:
         raise damaged from None
 
 

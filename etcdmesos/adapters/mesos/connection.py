@@ -6,8 +6,6 @@ heartbeat deadline, lets no exception end the process, and sends calls only whil
 `scheduler` module queues and orders the calls.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math

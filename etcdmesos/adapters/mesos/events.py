@@ -4,8 +4,6 @@ The callbacks make no decisions.  If an event is malformed, its callback raises,
 skips the event.
 """
 
-from __future__ import annotations
-
 import base64
 import threading
 from collections.abc import Callable, Mapping, Sequence

@@ -8,8 +8,6 @@ It reuses the requests and event dispatch of the pymesos executor driver, with t
 - It never reconnects by itself.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib

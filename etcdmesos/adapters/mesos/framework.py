@@ -1,7 +1,5 @@
 """Builds the FrameworkInfo that the scheduler sends when it subscribes."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -4,8 +4,6 @@ After a failure, the caller must know whether the master may have acted.  `NotSe
 has not, and `AnswerLost` means that the outcome is unknown.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -7,8 +7,6 @@ The master with the lowest sequence leads, as in Mesos' own detector.  The data 
 leads, it redirects the request.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable
@@ -161,7 +159,7 @@ class ZooKeeperMaster:
             return self._leader_address
         try:
             return parse_master_info(data, secure=self._secure)
-        except (BadUsage, AttributeError, KeyError, RecursionError, TypeError, ValueError):
+        except BadUsage, AttributeError, KeyError, RecursionError, TypeError, ValueError:
             self._no_leader_reason = (
                 f"the entry of the leading Mesos master, {znode}, cannot be read"
             )

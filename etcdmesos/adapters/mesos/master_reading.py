@@ -4,14 +4,12 @@ The reader follows redirects, and tries the paths that different Mesos versions 
 supplies the parser.  No request changes anything at the master.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from email.utils import parsedate_to_datetime
-from typing import Protocol, TypeVar
+from typing import Protocol
 from urllib.parse import urlencode
 
 from attrs import evolve, frozen
@@ -40,9 +38,6 @@ from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetecto
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.mesos.master_state import MasterState, QuotaParser, StateParser
 from etcdmesos.mesos.possible_offers import OffersParser, only_volumes
-
-T_co = TypeVar("T_co", covariant=True)
-T = TypeVar("T")
 
 MAX_TASKS = 10_000
 """This includes a cluster's completed tasks, of which a master remembers 1000 by default."""
@@ -80,7 +75,7 @@ class _LeaderSilent(Unreadable):
     """ZooKeeper or a redirect has named a leader whose machine is off."""
 
 
-class StreamingParser(Protocol[T_co]):
+class StreamingParser[T](Protocol):
     """Parses a response body block by block."""
 
     def feed(self, data: bytes, /) -> None:
@@ -91,7 +86,7 @@ class StreamingParser(Protocol[T_co]):
         """
         ...
 
-    def result(self) -> T_co:
+    def result(self) -> T:
         """Return the parsed value."""
         ...
 
@@ -128,7 +123,7 @@ class MasterReader:
         self._response_date = ""
         """The Date header of the last response, which shows the master's clock."""
 
-    def read(self, paths: Sequence[str], parser: StreamingParser[T]) -> T:
+    def read[T](self, paths: Sequence[str], parser: StreamingParser[T]) -> T:
         """Fetch and parse the first of `paths` that exists on the leading master.
 
         Takes at most `limits.seconds`, plus name resolution.  Raises Unreadable, or its subclass

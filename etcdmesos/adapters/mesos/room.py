@@ -1,7 +1,5 @@
 """Decides with the scheduler's placement rules whether the agents have room for a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

@@ -3,12 +3,10 @@
 Each agent's address is looked up at the master.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlencode
 
 from attrs import evolve, frozen
@@ -30,8 +28,6 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.mesos.master_state import AgentAddressParser, summarize_stderr, virtual_sandbox_path
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
-
-T = TypeVar("T")
 
 REQUEST_TIMEOUT = 5.0
 """Seconds allowed for each request to the master or an agent."""
@@ -150,7 +146,7 @@ class Sandboxes:
             self._agent_address(agent_id), f"/files/browse?{query}", _parse_listing
         )
 
-    def download(self, agent_id: str, path: str) -> Generator[bytes, None, None]:
+    def download(self, agent_id: str, path: str) -> Generator[bytes]:
         """Yield a whole file block by block.  May raise Unreadable at any block."""
         agent = self._agent_address(agent_id)
         try:
@@ -199,7 +195,7 @@ class Sandboxes:
         query = urlencode({"path": path, "offset": offset, "length": CHUNK_BYTES})
         return self._get_json(agent, f"/files/read?{query}", _parse_chunk)
 
-    def _get_json(self, agent: MasterAddress, target: str, parse: Callable[[Any], T]) -> T:
+    def _get_json[T](self, agent: MasterAddress, target: str, parse: Callable[[Any], T]) -> T:
         """Request `target` from the agent, and `parse` its JSON.  Raises Unreadable."""
         try:
             with request(

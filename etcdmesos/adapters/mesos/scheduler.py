@@ -6,8 +6,6 @@ updates and answer offers.  On its own, the port only declines malformed inverse
 acknowledges operation statuses.
 """
 
-from __future__ import annotations
-
 import base64
 import threading
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ These reads change nothing at the master, so every failure is a CommandFailed.  
 interprets the answers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from datetime import UTC, datetime

@@ -7,8 +7,6 @@ because they are the program's choice.  Import it on the main thread, the only t
 signal handlers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import signal

@@ -7,8 +7,6 @@ the parent's session and process group, which the agent kills when it destroys a
 The child writes directly to its log file.  With a pipe, a slow parent could block it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

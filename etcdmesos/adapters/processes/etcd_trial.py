@@ -6,8 +6,6 @@ it passes all three checks, and exits there.  Then a member runs here for a mome
 loopback ports, and gets the same requests as from the scheduler and the executor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -3,8 +3,6 @@
 `etcdmesos.proxy` decides which front to run, and when.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from pathlib import Path

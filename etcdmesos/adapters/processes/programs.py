@@ -1,7 +1,5 @@
 """Finds etcd, its tools and the executor on this machine, and asks what they support."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

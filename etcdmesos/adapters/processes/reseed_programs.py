@@ -4,8 +4,6 @@ Both run in the sandbox, write to `reseed.log`, and die with the executor.  `san
 fetches the tool.
 """
 
-from __future__ import annotations
-
 import queue
 import signal
 import socket

@@ -6,8 +6,6 @@ body of a gRPC request is held.  Its headers, with the deadline, and its cancell
 member at once.  Other clients cancel by closing their connection.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection
 

@@ -4,8 +4,6 @@ This does not use asyncio's transports.  Its TLS transport can drop the end of a
 server closes while reading is paused, and it allocates 256 KiB for every idle connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -68,7 +66,7 @@ class Direction:
         try:
             while data and not self._broken:
                 data = data[self._destination.send(data) :]
-        except (BlockingIOError, ssl.SSLWantWriteError):
+        except BlockingIOError, ssl.SSLWantWriteError:
             self.stop()
             self._loop.add_writer(self._destination.fileno(), self._resume, data)
         except OSError:
@@ -88,7 +86,7 @@ class Direction:
         """Forward one chunk from the source socket, or signal that it has closed."""
         try:
             data = self._source.recv(CHUNK_BYTES)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return
         except OSError:
             data = b""

@@ -4,8 +4,6 @@ Every forwarded byte passes through here, so these classes read only lengths and
 h11 and h2 would copy and validate everything.  Nothing is rejected: that is left to etcd.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Callable, Generator
@@ -201,7 +199,7 @@ class Http1Messages:
             self._line = b""
             position = line_end + 1
 
-    def _parse_messages(self) -> Generator[None, bytes, None]:
+    def _parse_messages(self) -> Generator[None, bytes]:
         """Count complete HTTP/1.1 messages, as a generator that is sent one line per `yield`.
 
         Raises ValueError if it cannot tell where a message ends.
@@ -235,7 +233,7 @@ class Http1Messages:
                 headers[name] = value.strip()
         return headers
 
-    def _parse_chunks(self) -> Generator[None, bytes, None]:
+    def _parse_chunks(self) -> Generator[None, bytes]:
         """Skip a chunked HTTP body.  Each `yield` receives one line."""
         while size := int((yield), 16):
             self._skip(size)

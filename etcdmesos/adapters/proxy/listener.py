@@ -1,7 +1,5 @@
 """Provides the socket on which the tcp front accepts clients."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import suppress
 

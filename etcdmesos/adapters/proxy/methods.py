@@ -4,8 +4,6 @@ A request that is not recognized is of the kind OTHER.  It may write, so its con
 for it.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 

@@ -4,8 +4,6 @@ Alerts depend on the names and labels, so those never change.  No name is also a
 that the schedulers' alerts ignore proxies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from starlette.applications import Starlette

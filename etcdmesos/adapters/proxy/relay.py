@@ -1,7 +1,5 @@
 """Connects one client to one member, and carries out what the proxy has decided for that member."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import socket

@@ -4,8 +4,6 @@ hpack's decoder is too slow to run for every request.  So nothing is decompresse
 is compared with both encodings of the known paths.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 

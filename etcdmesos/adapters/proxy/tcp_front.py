@@ -1,7 +1,5 @@
 """The tcp front: accepts clients, and connects each to a member that the proxy has chosen."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

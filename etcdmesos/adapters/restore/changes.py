@@ -1,7 +1,5 @@
 """Finds the revisions that a survivor's snapshot lacks in the change log, and serves them."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Finds the backup or point in time for a restore, and verifies all its data beforehand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

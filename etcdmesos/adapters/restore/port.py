@@ -3,8 +3,6 @@
 They run one after the other on their own thread, and each has a timeout.
 """
 
-from __future__ import annotations
-
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.pinned import pin_certificate

@@ -4,8 +4,6 @@ The original is only read.  A snapshot derived from it is an unlinked file, whic
 this process exits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -87,7 +85,7 @@ def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> 
     request = evolve(request, source=source, with_log=False)
     try:
         return plan_restore(RepositoryView(repository.catalogue(), repository.log), request).base
-    except (NoSuchBackup, DamagedBackup):
+    except NoSuchBackup, DamagedBackup:
         if source.is_latest:
             raise
         return None
@@ -188,7 +186,7 @@ def _snapshot_revision(tool: Path, path: Path) -> int:
             check=False,
         )
         return int(json.loads(result.stdout)["revision"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         error = tool_error(result.stderr) or "it printed nothing"
         raise UnusableSource(f"is not a snapshot, according to {tool.name}: {error}") from None
     except subprocess.TimeoutExpired:

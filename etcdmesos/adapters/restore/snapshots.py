@@ -1,7 +1,5 @@
 """Finds and checks the snapshot for a restore, and builds it if no backup can be used as it is."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

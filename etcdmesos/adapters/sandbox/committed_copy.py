@@ -5,8 +5,6 @@ above it may have been acknowledged.  The copy's log therefore ends in a hard st
 of them.  No client was told that such an entry had failed, so applying it is always allowed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator

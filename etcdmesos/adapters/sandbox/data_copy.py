@@ -4,8 +4,6 @@ For a stopped member, a temporary etcd runs on a copy of the data, with `--force
 loopback ports.  The original is never changed, and the copy is deleted afterwards.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -3,8 +3,6 @@
 etcd deletes it only at its next start.  If the copy has filled the disk, it stays full until then.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -4,8 +4,6 @@ A download is streamed in constant memory, and kept only if its checksum matches
 executor, so it uses only the standard library.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 import time

@@ -3,8 +3,6 @@
 The executor's controller makes the decisions, and `child_process` manages the process.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -1,7 +1,5 @@
 """Writes a member's snapshot plus revisions of the change log, which the scheduler serves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """File helpers for the sandbox: crash-safe writes and moves, copies, and checks for disk space."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil
@@ -168,7 +166,7 @@ def _copy_blocks(source_fd: int, target_fd: int, raise_if_cancelled: Callable[[]
     try:
         while os.copy_file_range(source_fd, target_fd, _BLOCK_BYTES):
             raise_if_cancelled()
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         # Start over with a plain copy.  copy_file_range fails between some file systems, and is
         # missing if Python was built with an old C library.
         os.lseek(source_fd, 0, os.SEEK_SET)

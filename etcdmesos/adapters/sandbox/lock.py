@@ -4,8 +4,6 @@ An executor holds a lock in its sandbox until it exits.  Executors of earlier re
 they are found by their working folder.
 """
 
-from __future__ import annotations
-
 import fcntl
 import glob
 import os

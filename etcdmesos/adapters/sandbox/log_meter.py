@@ -1,7 +1,5 @@
 """Lists the files of a running etcd's write-ahead log, and probes the voters before a restart."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path

@@ -4,8 +4,6 @@ The key is never written to disk, because anyone who may read logs can browse th
 inherits it as an in-memory file, and rereads the key and certificate for each connection.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ former cluster's members there, and 3.5.16 never updates an entry.
 The whole log counts, because the last acknowledged change is often above the stored commit index.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

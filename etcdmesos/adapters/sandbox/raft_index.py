@@ -8,8 +8,6 @@ In protobuf, the last value of a field wins.  New values are therefore appended 
 which keeps the fields that only some etcd versions write.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import suppress

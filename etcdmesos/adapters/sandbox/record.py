@@ -1,7 +1,5 @@
 """Stores the executor's record in a small file in its sandbox.  Only one process ever writes it."""
 
-from __future__ import annotations
-
 import errno
 import json
 from contextlib import suppress

@@ -1,10 +1,7 @@
 """These functions read a member's database file, while etcd runs or while it is down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader, read_newest_meta
 from etcdmesos.adapters.etcd_files.facts import read_facts
@@ -13,7 +10,6 @@ from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable
 
 _ATTEMPTS = 5
-T = TypeVar("T")
 
 
 class UnreadableDatabase(EtcdMesosError):
@@ -39,7 +35,7 @@ def read_bucket(data_directory: Path, bucket: bytes) -> dict[bytes, bytes]:
     return _read(data_directory, lambda reader: dict(reader.entries(bucket)))
 
 
-def _read(data_directory: Path, extract: Callable[[Reader], T]) -> T:
+def _read[T](data_directory: Path, extract: Callable[[Reader], T]) -> T:
     """Apply `extract` to the database, and retry if etcd commits a transaction meanwhile."""
     try:
         with open(data_directory / "member/snap/db", "rb") as file:

@@ -1,7 +1,5 @@
 """These functions write and read the note in a seed's data directory."""
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from pathlib import Path
@@ -43,6 +41,6 @@ def note_of_written_seed(data: Path) -> SeedNote | None:
 def _read_note(data: Path) -> SeedNote | None:
     try:
         note: SeedNote = from_json_data(SeedNote, json.loads((data / FILE).read_bytes()))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
     return note

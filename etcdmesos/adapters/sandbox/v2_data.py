@@ -1,7 +1,5 @@
 """Searches a member's data for writes, and for the v2 API, which newer versions of etcd reject."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -9,8 +9,6 @@ CRCs are checked only to find a torn write.  etcd checks the others when it star
 that etcd would cut off must never count as damage, or an intact member would stay down.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct
@@ -230,7 +228,7 @@ def record_offsets(log: Content, *, is_newest: bool) -> Sequence[int]:
         for _, offset in frames(log):
             offsets.append(offset)
         return offsets[: _first_torn(log, offsets, _start_of_last_batch(log, offsets))]
-    except (ValueError, StreamFailed):
+    except ValueError, StreamFailed:
         # etcd stops at the first torn record, and never sees the garbage after it.
         intact = _first_torn(log, offsets, 1)
         if intact == len(offsets) and not _is_followed_by_torn_frame(log, offsets):

@@ -8,8 +8,6 @@ without backups leaves none.  If a note is lost, the next scheduler waits for th
 `traces.py` describes the other notes in this folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterator
 

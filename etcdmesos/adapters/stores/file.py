@@ -14,8 +14,6 @@ deleted, because a new file with the same name would be a separate lock.
 Do not use this store on a network file system.  Use ZooKeeper instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import itertools

@@ -6,8 +6,6 @@
 No decision depends on the history: a lost or half-written piece only costs some past events.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from pathlib import Path
@@ -150,7 +148,7 @@ class ZooKeeperHistory:
         """Return the request's result, or None if its znode is missing or already exists."""
         try:
             return self._session.send_request(request)
-        except (NoNodeError, NodeExistsError):
+        except NoNodeError, NodeExistsError:
             return None
         except (AnswerLost, NotConnected, KazooException) as error:
             raise StoreUnavailable(f"{self._folder}: {describe_zk_error(error)}") from error

@@ -6,8 +6,6 @@
 A set is complete once it has its name, and is never written to again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

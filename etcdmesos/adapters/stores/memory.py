@@ -4,8 +4,6 @@ Several stores may share one MemoryBackend, as several schedulers share a znode.
 stored encoded, so that an encoding error shows here as it would in a real store.
 """
 
-from __future__ import annotations
-
 import threading
 
 from attrs import define, field

@@ -8,8 +8,6 @@ An uninstall cannot reach the state folders of other schedulers.  So it leaves `
 which without `-served` tells them that their copies are obsolete.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, names_with_suffix

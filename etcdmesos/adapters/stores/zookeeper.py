@@ -20,8 +20,6 @@ effect after the next `load`, because ZooKeeper executes a session's requests in
 requests from a connection that the session has left.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -312,7 +310,7 @@ class ZooKeeperStore:
             pins = set()  # an ACL may allow writes but no children, and saves must still work
         try:
             yield pins
-        except (SaveConflict, StoreForbidden):
+        except SaveConflict, StoreForbidden:
             with suppress(AnswerLost, NotConnected, KazooException):
                 self._session.send_request(lambda client: client.delete_async(self._pin_path))
             raise
@@ -428,7 +426,7 @@ class RecordGuard:
             return ACL_CHECK_SECONDS
         try:
             reason = "; ".join(self._restrict_acls())
-        except (AnswerLost, NotConnected):
+        except AnswerLost, NotConnected:
             return ACL_RETRY_SECONDS
         if reason != self._posted_reason:
             self._posted_reason = reason

@@ -5,8 +5,6 @@ detector share.  kazoo retries only connections, never requests.  After a lost r
 must find out whether its request took effect.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

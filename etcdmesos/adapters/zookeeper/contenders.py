@@ -1,7 +1,5 @@
 """Watches which schedulers are running, on its own thread so that the election never waits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from operator import methodcaller
@@ -40,7 +38,7 @@ class ContenderWatch:
         """Post the list of running schedulers if it changed.  Return the seconds to wait."""
         try:
             contenders = tuple(self._read_contenders())
-        except (AnswerLost, NotConnected, KazooException):
+        except AnswerLost, NotConnected, KazooException:
             contenders = ()  # the Election class logs such errors
         if contenders != self._posted:
             self._posted = contenders

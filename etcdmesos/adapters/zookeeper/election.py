@@ -7,8 +7,6 @@ if it fails to delete a contender's znode, that znode blocks all contenders, inc
 (kazoo issue 732).  So this module does not use the recipe.
 """
 
-from __future__ import annotations
-
 import time
 import uuid
 from operator import methodcaller
@@ -168,5 +166,5 @@ class Election:
             self._session.send_request(
                 lambda client: client.create_async(prefix, data, ephemeral=True, sequence=True)
             )
-        except (NoNodeError, NodeExistsError):
+        except NoNodeError, NodeExistsError:
             logger.debug("the election's znode was removed just now")

@@ -4,8 +4,6 @@ It is level-triggered: watches, session changes and timeouts only wake the threa
 the current state.  The caller decides what is read.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

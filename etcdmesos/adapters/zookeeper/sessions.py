@@ -1,7 +1,5 @@
 """Shares one ZooKeeper session among all URLs with the same servers and user."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperTls, ZooKeeperUrl
 
 

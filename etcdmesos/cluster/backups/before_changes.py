@@ -5,8 +5,6 @@ time, because the member may have the last good disk, and only if a backup is li
 reseed does not wait: see `survivor.py`.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups import purpose

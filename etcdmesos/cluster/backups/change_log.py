@@ -4,8 +4,6 @@ The follower is a state machine of its own, in `etcdmesos/change_log/`.  This fi
 the cluster, and passes on its commands and their outcomes.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.history import Window

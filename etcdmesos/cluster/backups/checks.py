@@ -4,8 +4,6 @@ Files can disappear from the backup target after they were verified.  If a check
 a new backup would repair, it requests one.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -4,8 +4,6 @@ A drill runs for the first backup of each generation, and then once per interval
 drill, it runs for every new backup.  No other operation waits for a drill.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.drill import Drill

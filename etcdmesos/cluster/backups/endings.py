@@ -6,8 +6,6 @@ start.  When the operator uninstalls or abandons a cluster, a marker at the back
 An origin identifies one framework ID in the names of backups.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

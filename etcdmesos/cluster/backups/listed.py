@@ -3,8 +3,6 @@
 The rest of the model must never count on a backup that the catalogue lacks.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first

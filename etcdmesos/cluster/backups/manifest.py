@@ -1,7 +1,5 @@
 """This module builds the manifest of a new backup, which describes it at the target."""
 
-from __future__ import annotations
-
 from etcdmesos.backups import purpose
 from etcdmesos.backups.manifest import Branch, Manifest
 from etcdmesos.cluster.backups.undo import earlier_restore

@@ -4,8 +4,6 @@ A backup must have every write that clients may have seen, and must not come fro
 be corrupt.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.busy_members import is_loading, is_stalled_as_planned

@@ -1,7 +1,5 @@
 """These handlers apply the backup target's replies and the executors' reports to the model."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, origin_of

@@ -1,7 +1,5 @@
 """This planner deletes the backups that have expired.  The gate decides which those are."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.safety import gate

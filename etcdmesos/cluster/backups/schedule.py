@@ -7,8 +7,6 @@ A failed backup is reported and retried with growing delays.  It never blocks an
 long, and nothing here changes the cluster.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 The lists are needed only to work out the windows of time that can be restored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import evolve

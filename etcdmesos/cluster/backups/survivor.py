@@ -4,8 +4,6 @@ A survivor is a member that still has its data after the cluster lost its quorum
 wait for its upload: the snapshot is a file by then, and is sent while the new cluster starts.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import MIN_BACKUP_GAP_SECONDS, start_snapshot_upload

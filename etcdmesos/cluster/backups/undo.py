@@ -4,8 +4,6 @@ The undo backup of a repeated restore holds the data that was already restored. 
 is only in the undo backup of the first restore, so the operator must be told its name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdmesos.backups.manifest import Manifest

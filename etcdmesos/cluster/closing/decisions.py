@@ -1,7 +1,5 @@
 """These are the events and actions of `statecharts/closure.yaml`."""
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.decisions import Decision, Machine

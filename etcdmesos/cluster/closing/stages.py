@@ -5,8 +5,6 @@ first stops writes with the closing alarm, and then stores the mark.  Reopening 
 mark, and then disarms the alarm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import evolve

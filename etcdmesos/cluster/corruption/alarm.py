@@ -6,8 +6,6 @@ the leader is corrupt.  So the members' hashes are compared first.  The member t
 is replaced only if that comparison finds no difference.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.corruption.comparing import mark_corrupt

@@ -5,8 +5,6 @@ The mark is saved and never removed: a compaction may delete the wrong value, bu
 has the disk that changed it.  If no majority agrees, no member is marked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

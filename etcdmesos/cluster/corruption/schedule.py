@@ -4,8 +4,6 @@ Hashing stalls a member.  So routine comparisons become rarer as that takes long
 the leader if it takes long.  Other planners can request a comparison, and wait a limited time.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.alarms import CORRUPT

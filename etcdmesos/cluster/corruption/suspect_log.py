@@ -11,8 +11,6 @@ That part of the log is called suspect, and is taken out of use in this order:
 - Only then is the range removed from the record.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest

@@ -7,8 +7,6 @@ A full run compacts all history first, and disarms NOSPACE at the end.  An early
 etcd still accepts writes.  It only reclaims free pages, so that clients keep their history.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.health.space import database_usages

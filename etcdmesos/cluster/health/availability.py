@@ -5,8 +5,6 @@ the cluster "degraded".  Operators need to know what clients experience instead.
 reported, and no decision depends on it.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.busy_members import is_being_defragmented

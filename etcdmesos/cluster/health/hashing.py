@@ -5,8 +5,6 @@ planned work, and the member's clients move first.  The member's probes do not c
 `corruption/schedule.py` decides when to compare, and `corruption/comparing.py` judges the hashes.
 """
 
-from __future__ import annotations
-
 import math
 
 from attrs import evolve

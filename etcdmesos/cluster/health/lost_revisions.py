@@ -4,8 +4,6 @@ Its disks were put back to an earlier state, or its members started without thei
 soon raise the revision again, so the finding is saved, and only a restore or a reseed clears it.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.copies import backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import restore_advice

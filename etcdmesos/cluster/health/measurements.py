@@ -3,8 +3,6 @@
 `queries/performance.py` judges the measurements.  Slowness that has a known cause is left out here.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.health.probes import next_multiple_of_interval

@@ -1,7 +1,5 @@
 """This planner decides when to probe each member, and when to test that etcd commits writes."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.health.replication import members_in_doubt, plan_snapshot_check
 from etcdmesos.cluster.queries.busy_members import is_stalled_as_planned
 from etcdmesos.cluster.queries.health import ELECTION_SECONDS, assess, may_only_be_late, serves

@@ -4,8 +4,6 @@ The leader knows how much of its log each member has, and to which it sends a sn
 executor can see whether that snapshot arrives.  `queries/replication.py` judges the answers.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.members import reachable_members

@@ -1,7 +1,5 @@
 """This module tracks how close each member's database is to its quota, and when it will be full."""
 
-from __future__ import annotations
-
 import math
 
 from attrs import frozen

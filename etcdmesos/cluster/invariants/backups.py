@@ -1,7 +1,5 @@
 """These checks keep a step from deleting a needed backup, or from running two backups at once."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of
 from etcdmesos.backups.retention import GENERATIONS_KEPT
 from etcdmesos.cluster.queries.recovery_attempt import active_restore

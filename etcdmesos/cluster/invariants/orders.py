@@ -1,7 +1,5 @@
 """These checks cover the commands that a step sends to executors, and the stages of a reseed."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.invariants.restore import check_restore_command
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.state.commands import SendMessage

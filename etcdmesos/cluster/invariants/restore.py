@@ -1,7 +1,5 @@
 """These checks keep a step from replacing a cluster with an empty one, or restoring unsafely."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member, Origin, Record

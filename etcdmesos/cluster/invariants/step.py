@@ -3,8 +3,6 @@
 This file has the checks for kills, launches, volumes, membership changes and counters.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.invariants.backups import check_backups
 from etcdmesos.cluster.invariants.orders import check_executor_commands
 from etcdmesos.cluster.invariants.restore import check_restore

@@ -4,8 +4,6 @@ A member must be kept if it may have writes that the new cluster lacks, because 
 copy of them.  A member that was removed as corrupt is kept for a limited time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from attrs import evolve

@@ -4,8 +4,6 @@ The operator downloads the snapshot through the agent, which serves no file outs
 volume is outside the sandbox, unless the agent uses the isolator `filesystem/linux`.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.leftovers.known import update_leftover_view
 from etcdmesos.cluster.queries.leftovers import leftover_view_of, snapshot_of
 from etcdmesos.cluster.state.model import Context, Model

@@ -1,7 +1,5 @@
 """These functions update what the scheduler knows about a leftover."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

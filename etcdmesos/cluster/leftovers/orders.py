@@ -4,8 +4,6 @@ The etcd must stop because it could serve as a second cluster.  To "hold" is to 
 its data.  To "measure" is to take a snapshot of that data and report its revision.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers import export

@@ -3,8 +3,6 @@
 The etcd of a leftover must not run, and its data must stay until the gate allows its release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdmesos.cluster.leftovers.export import ask_for_export

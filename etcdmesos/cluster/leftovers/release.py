@@ -1,7 +1,5 @@
 """This planner discards a leftover's data once the gate allows that."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.model import Context

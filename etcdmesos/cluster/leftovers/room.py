@@ -1,7 +1,5 @@
 """This query finds the former members whose data uses the capacity that a new member needs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from attrs import evolve

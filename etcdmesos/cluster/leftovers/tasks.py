@@ -4,8 +4,6 @@ The new task never starts etcd on the data.  It keeps Mesos from deleting the da
 copy of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """This planner queues a leftover's snapshot for upload.  `cluster/backups/` then uploads it."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import update_leftover_view

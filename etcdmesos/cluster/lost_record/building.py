@@ -1,7 +1,5 @@
 """These functions build a record from a member list, and from the tasks and copies that remain."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve

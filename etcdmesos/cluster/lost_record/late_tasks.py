@@ -1,7 +1,5 @@
 """A task whose agent was away during a rebuild may run another cluster, with writes of its own."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import mark_returned

@@ -4,8 +4,6 @@ Volumes of a cluster that a reseed has replaced could form a quorum, and serve o
 copy is first saved as a leftover, whose task never starts etcd.  Running members are only asked.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.tasks import MAX_LAUNCHES, launch_leftover_task

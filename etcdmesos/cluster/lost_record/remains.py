@@ -1,7 +1,5 @@
 """These functions find a cluster's framework, tasks and volumes in the master's state."""
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.backups.manifest import origin_of

@@ -1,7 +1,5 @@
 """These functions set the timers after which a member that does not serve is replaced."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Context
 
 

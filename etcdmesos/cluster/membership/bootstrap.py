@@ -8,8 +8,6 @@ only if a quorum of its members can never have run, or if all were seen to exit 
 In all other cases it counts as a cluster, and its missing members are replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

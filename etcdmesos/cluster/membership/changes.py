@@ -5,8 +5,6 @@ whether the change took place, so the list is read again after each request.  `n
 decides which change is due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import evolve

@@ -8,8 +8,6 @@ The wait does not depend on what proxies report, because the scheduler cannot tr
 saved: a scheduler that takes over waits again.
 """
 
-from __future__ import annotations
-
 import math
 
 from etcdmesos.cluster.membership.departure import member_in_planned_removal, next_to_leave

@@ -4,8 +4,6 @@ The replacement is added first: a member that serves is removed only while there
 than the target size.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.memo import memoised

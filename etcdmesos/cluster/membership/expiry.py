@@ -1,7 +1,5 @@
 """This planner restarts members whose expired certificates cannot be renewed while etcd runs."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.membership.planned_restart import stop_for_restart

@@ -8,8 +8,6 @@ etcd drops the writes that arrive during a transfer.  So a planned one is first 
 and the proxies hold new requests at that time.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.membership.notice import notice_ends_at

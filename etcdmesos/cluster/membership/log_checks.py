@@ -4,8 +4,6 @@ It asks only before an upgrade that drops support for old data.  No member is la
 etcd until every executor has confirmed.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.configuration import with_settings
 from etcdmesos.cluster.queries.configured import configured_settings
 from etcdmesos.cluster.queries.members import reachable_members

@@ -8,8 +8,6 @@ again, so a rescinded one means nothing.
 An inverse offer is accepted once no member is left on its agent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

@@ -5,8 +5,6 @@ command reaches them, and the agent deletes their sandboxes after `--gc_delay`. 
 offer from the new agent.  Without one, the agent may just be unreachable, and its member stays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

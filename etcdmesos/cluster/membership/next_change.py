@@ -4,8 +4,6 @@ If a change is needed but cannot start, it returns the reason.  It only decides:
 carries out the change, and the status shows the reason.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.backups.before_changes import removal_backup_blocker

@@ -5,8 +5,6 @@ intervals.  So after a takeover at another address, the usual notice would reach
 record has the address that all proxies have had time to find, and any other one gets that time.
 """
 
-from __future__ import annotations
-
 import math
 
 from etcdmesos.cluster.queries.health import assess, probed_recently

@@ -4,8 +4,6 @@
 task, as it does for every member that has exited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

@@ -3,8 +3,6 @@
 Restarts, removals, defragmentations and slow hashes all begin here.
 """
 
-from __future__ import annotations
-
 import math
 
 from etcdmesos.cluster.membership.client_drain import wait_for_drain

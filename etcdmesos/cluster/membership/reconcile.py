@@ -6,8 +6,6 @@ Only the list shows whether the change took place, so it is read again after any
 is started in etcd while no quorum serves.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup

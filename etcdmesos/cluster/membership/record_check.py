@@ -5,8 +5,6 @@ form a quorum, and serve old data.  The master's state and the backups may prove
 outdated (`queries/stale_record.py`).
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.backups.schedule import plan_catalogue_read

@@ -5,8 +5,6 @@ The new task is saved in the record before it is launched, and etcd's member lis
 restarted here, too, after `planned_restart.py` has stopped it.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.doubtful_volumes import with_doubtful_volume

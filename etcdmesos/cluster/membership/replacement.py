@@ -20,8 +20,6 @@ are also etcd's own advice (etcd.io: FAQ, runtime configuration):
 Adding a member needs an offer, so `next_change.py` decides about that.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.membership.departure import departure_reason, max_members, next_to_leave

@@ -1,7 +1,5 @@
 """This planner chooses the next member to restart with its data, and the offers to use."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 

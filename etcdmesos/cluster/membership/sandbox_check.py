@@ -7,8 +7,6 @@ never relies on it.  Without a clear and prompt answer, the member is launched t
 A listing can also show that a bootstrap has run, when neither the record nor the master knows that.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

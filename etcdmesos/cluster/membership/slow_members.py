@@ -5,8 +5,6 @@ cause may also be the clients' load, which would make the next member just as sl
 are limited until all members have been fast for a while.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.membership.leader_transfer import (

@@ -5,8 +5,6 @@ members in one write of the record, and replaces them one by one.  Nothing is ch
 write, so a blocked adoption leaves the cluster as it was.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

@@ -3,12 +3,9 @@
 The actions change only the model and its record.  `cluster.decisions.decide` saves the new stage.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence
-from typing import TypeVar
 
 from attrs import evolve, frozen
 
@@ -20,8 +17,6 @@ from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Origin, Role, Step
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember
 from etcdmesos.statemachine.context import event_of
-
-Entry = TypeVar("Entry", FoundMember, ListedMember)
 
 
 @frozen(kw_only=True)
@@ -103,7 +98,9 @@ def with_adopted_cluster(model: Model, cluster: FoundCluster, now: float) -> Mod
     )
 
 
-def by_unique_name(members: Sequence[Entry]) -> dict[str, Entry]:
+def by_unique_name[Entry: (FoundMember, ListedMember)](
+    members: Sequence[Entry],
+) -> dict[str, Entry]:
     """Return `members` by name.  A duplicate name gets the last four digits of the ID appended.
 
     etcd does not require the names of members to be unique.

@@ -4,8 +4,6 @@ Each attempt changes the member list of a cluster that serves, so attempts must 
 Members that are missing from the target size are still added.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.members import external_members

@@ -3,8 +3,6 @@
 Each loss is a blocker unless -adopt-accept names it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.migration.decisions import by_unique_name

@@ -1,7 +1,5 @@
 """These pure functions build the record's external members, and update them from etcd's list."""
 
-from __future__ import annotations
-
 import re
 
 from attrs import evolve

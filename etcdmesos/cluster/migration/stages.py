@@ -4,8 +4,6 @@ During an adoption it marks external members as leaving, and during a move-out t
 `membership/` then replaces them like any other member.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import decide

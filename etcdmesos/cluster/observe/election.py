@@ -1,7 +1,5 @@
 """These actions apply the election's events, which say whether this scheduler is the active one."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c

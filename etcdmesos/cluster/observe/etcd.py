@@ -1,7 +1,5 @@
 """These actions apply etcd's responses: health probes, test writes and the member list."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.health.measurements import measure_performance

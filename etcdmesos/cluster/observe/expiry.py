@@ -1,7 +1,5 @@
 """These functions ask executors when their certificates expire, and to renew overdue ones."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.expiry import certificate_view

@@ -3,8 +3,6 @@
 `exit_scheduler`, which makes the scheduler exit, is also here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

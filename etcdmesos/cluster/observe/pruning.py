@@ -1,7 +1,5 @@
 """This is the only place that drops the views of members and tasks.  It runs after every step."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.model import Context, Model

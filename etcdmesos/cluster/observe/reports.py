@@ -1,7 +1,5 @@
 """This action applies the reports that executors send in answer to the scheduler's commands."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.health.replication import apply_snapshot_report

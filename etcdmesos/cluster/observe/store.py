@@ -4,8 +4,6 @@ A scheduler that becomes active claims the record by saving it with a higher epo
 it finds that another scheduler has done the same.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.configuration import after_takeover, select_settings

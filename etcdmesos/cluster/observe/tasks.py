@@ -8,8 +8,6 @@ and Mesos is asked about it repeatedly.  Its member stays for as long as it serv
 only if it also fails to answer for -member-timeout (`membership/replacement.py`).
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.doubtful_volumes import with_volume_report

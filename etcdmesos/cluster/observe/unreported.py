@@ -5,8 +5,6 @@ quorum serves, its task counts as unreachable.  That is no evidence that the quo
 without a quorum the scheduler waits for the master again.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.observe.tasks import apply_status

@@ -1,7 +1,5 @@
 """This module chooses the disk of an agent on which a member's volume is created."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

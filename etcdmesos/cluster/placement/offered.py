@@ -1,7 +1,5 @@
 """These queries apply `places.py` to the model: where could new members run on the held offers?"""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve

@@ -5,8 +5,6 @@ agent's capacity is computed from sums alone, and resources are taken out of off
 agent was selected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from attrs import define, evolve

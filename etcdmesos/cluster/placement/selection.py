@@ -8,8 +8,6 @@ each agent.
 The module also tracks recent failures on agents, which make them less preferred.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol

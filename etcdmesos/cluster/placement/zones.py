@@ -4,8 +4,6 @@ Only an offer proves that another zone has room for a member.  Offers are theref
 moment, less and less often.  No member is moved: the status tells the operator which to replace.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from attrs import evolve

@@ -6,8 +6,6 @@ that holds the data and does not start etcd.  A quorum of the others then replac
 Without a quorum, it takes part in the reseed like any survivor.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model

@@ -1,7 +1,5 @@
 """These queries check whether the voters' data has matched since the CORRUPT alarm was raised."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.model import Model

@@ -4,8 +4,6 @@ NOSPACE and CORRUPT stop all writes to the cluster, whichever member raised them
 until it is disarmed, even if its member is gone (etcd.io: maintenance, data corruption).
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.state.model import Model

@@ -1,7 +1,5 @@
 """A member cannot answer clients while it loads, defragments or hashes its database."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.addresses import has_new_address
 from etcdmesos.cluster.queries.members import down_reason, statuses
 from etcdmesos.cluster.state.commands import Defragment

@@ -9,8 +9,6 @@ mistakes it for corruption, and can tell when a restored cluster has only inheri
 snapshot.
 """
 
-from __future__ import annotations
-
 from etcdmesos.etcd.members import Alarm
 
 _ALARM_KIND = "CORRUPT"

@@ -1,7 +1,5 @@
 """What the operator has configured: the applied settings, or else this scheduler's own."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.memo import memoised

@@ -4,8 +4,6 @@ They rely on the executors, etcd and the backup target, because the record only 
 intended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from attrs import frozen

@@ -4,8 +4,6 @@ A member with damaged data is no survivor.  It keeps its task, and so its data, 
 gives it up.  After the restore, its data is kept like that of any former member.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.copies import copy_report, newest_backup
 from etcdmesos.cluster.queries.members import (
     down_reason,

@@ -4,8 +4,6 @@ A failed handshake is no proof, because this scheduler may have the wrong CA or 
 executor must confirm the expiry, from the certificates that etcd uses and by etcd's own clock.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model

@@ -1,7 +1,5 @@
 """These queries decide which members have failed and must be replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address

@@ -8,8 +8,6 @@ Otherwise the next new member would fail because of the same flags.  They apply 
 rollout starts, or the configuration changes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ They keep three signals apart, because none implies another: the state of a memb
 Mesos), the member's own status (which needs no quorum), and a write that a quorum committed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve, field, frozen

@@ -1,7 +1,5 @@
 """The kept data of former members can occupy capacity that a new member needs."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.leftovers import is_running
 from etcdmesos.cluster.state.model import Model

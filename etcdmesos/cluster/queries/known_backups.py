@@ -1,7 +1,5 @@
 """These queries compare the target's list with the backups that the cluster is known to have."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import (
     MISSING_AT_TARGET,
     SNAPSHOT_SUFFIX,

@@ -1,7 +1,5 @@
 """These queries check that this scheduler's programs and quota allow a launch or a restore."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.quota import backup_size_blocker, quota_blocker
 from etcdmesos.cluster.queries.versions import backup_version_blocker, version_blocker

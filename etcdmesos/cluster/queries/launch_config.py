@@ -4,8 +4,6 @@ A launch config holds the programs, resources and options of a task, as strings 
 stores it with the task.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

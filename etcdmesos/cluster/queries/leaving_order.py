@@ -1,7 +1,5 @@
 """This query ranks members by which should leave the cluster first."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

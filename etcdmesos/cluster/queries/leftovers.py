@@ -1,7 +1,5 @@
 """These queries read the state of a leftover: a former member whose data is kept."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import parse_backup_name
 from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.damage import survivors

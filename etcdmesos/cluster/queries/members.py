@@ -1,7 +1,5 @@
 """These queries read what Mesos, the executors and the probes last reported about members."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from attrs import evolve

@@ -1,17 +1,10 @@
 """A one-entry cache lets the conditions and planners of a step share the result of a query."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import update_wrapper
-from typing import TypeVar, TypeVarTuple
-
-V = TypeVar("V")
-Ts = TypeVarTuple("Ts")
-T = TypeVar("T")
 
 
-def memoised(function: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
+def memoised[V, *Ts, T](function: Callable[[V, *Ts], T]) -> Callable[[V, *Ts], T]:
     """Wrap `function` so that it reuses its last result when the arguments are unchanged.
 
     The first argument is compared by identity, and the others by equality.

@@ -4,8 +4,6 @@
 scheduler launches a task on the data.  That task exits at once if the data is still missing.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.observations import DataSearch, SandboxCheck
 from etcdmesos.cluster.state.record import Member

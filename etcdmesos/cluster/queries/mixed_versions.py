@@ -4,8 +4,6 @@ A 3.5 member hashes a new password before it proposes it.  A 3.4 member does not
 the hash, so it stores the empty password, and keeps that after its own upgrade.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdmesos.cluster.reason import Code, Reason

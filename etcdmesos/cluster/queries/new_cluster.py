@@ -1,7 +1,5 @@
 """These queries decide whether a new record may get a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdmesos.backups.manifest import origin_in, origin_of

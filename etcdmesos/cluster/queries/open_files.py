@@ -1,7 +1,5 @@
 """These queries find the members that are running out of connections for clients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.health import fresh_view

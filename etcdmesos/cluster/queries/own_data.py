@@ -4,8 +4,6 @@ A restart is safer than a reseed or a restore, because the data has every acknow
 faster than a replacement, which has to copy the whole database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries.addresses import names_at_new_address

@@ -5,8 +5,6 @@ replacing it would only add load.  `health/measurements.py` collects the measure
 gives the result to the verdict, the gate, the planners and the proxies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from statistics import median_low
 

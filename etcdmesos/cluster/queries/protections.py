@@ -1,7 +1,5 @@
 """Which protections are in force, and which of them this scheduler's flags lack."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from itertools import groupby

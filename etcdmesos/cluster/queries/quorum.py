@@ -11,8 +11,6 @@ If quorum is lost during a membership change, the scheduler cannot know whether 
 change.  The proof must therefore hold both before and after the change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Set
 
 from etcdmesos.cluster.queries.memo import memoised

@@ -6,8 +6,6 @@ committed.  And Mesos, whose reports take another path than the probes, shows no
 voters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.health import fresh_view, progressing

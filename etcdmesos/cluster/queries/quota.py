@@ -4,8 +4,6 @@ The smallest quota limits the whole cluster.  A member that reaches its quota ra
 etcd then rejects all writes.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.reason import Code, Reason, mebibytes
 from etcdmesos.cluster.state.model import Model

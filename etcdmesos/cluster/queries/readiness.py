@@ -1,7 +1,5 @@
 """These queries explain why this scheduler cannot act yet."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.new_cluster import is_new, registration_blocker
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason

@@ -4,8 +4,6 @@ They use the states of the tasks and the executors' reports.  A report is valid 
 and the epoch that it answers.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.queries.addresses import has_new_address

@@ -4,8 +4,6 @@ No timeout removes such a member.  Its replacement would have to copy the whole 
 be just as hard to reach.  `health/replication.py` collects the evidence.
 """
 
-from __future__ import annotations
-
 import math
 
 from etcdmesos.cluster.queries.busy_members import copy_seconds

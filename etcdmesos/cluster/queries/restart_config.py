@@ -4,8 +4,6 @@ A member keeps its etcd version where possible, because a newer etcd may change 
 permanently.  Upgrades are left to a rollout, which updates one member at a time and can be undone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

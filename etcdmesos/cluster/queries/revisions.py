@@ -8,8 +8,6 @@ Some tools cannot bump revisions (etcdctl before 3.4.27).  The current cluster's
 be lower than the highest ever seen, so the two are tracked separately.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 

@@ -4,8 +4,6 @@ The member with the most up-to-date log has the most acknowledged writes, so it 
 tie a voter precedes a learner.  After that the applied index decides, and then the revision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """These queries find members whose disks hold a seed that the record does not expect there."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.copies import copy_report
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.state.model import Model

@@ -1,7 +1,5 @@
 """The values of the cluster's settings by flag name: those in effect, and this scheduler's own."""
 
-from __future__ import annotations
-
 import hashlib
 import operator
 import shlex

@@ -4,8 +4,6 @@ A stalled member still votes, but applies no writes and answers no client.  The 
 number of keys and on the machine, so it is measured.  The size only stands in for a measurement.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 

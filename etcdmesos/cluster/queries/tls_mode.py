@@ -5,8 +5,6 @@ restarts with a certificate.  Clients can then connect either way, and the membe
 kinds of peers.  Then members that use only TLS replace the others one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve

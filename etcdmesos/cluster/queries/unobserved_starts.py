@@ -3,8 +3,6 @@
 An earlier scheduler may have died before it saved their start, or the record may be an old copy.
 """
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.queries.members import dead_names, statuses
 from etcdmesos.cluster.queries.missing_data import sandbox_shows_data

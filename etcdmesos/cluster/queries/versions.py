@@ -4,8 +4,6 @@ The cluster version is the version of the oldest member.  An etcd cannot join a 
 version, and an upgrade must not skip a minor version (etcd.io: upgrade policy).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled, mixing_blocker

@@ -1,7 +1,5 @@
 """Clears the findings that stay until an operator acknowledges them."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.data_loss import unacknowledged_losses

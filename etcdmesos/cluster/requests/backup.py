@@ -4,8 +4,6 @@ The backup that ends a request must have every write from before the request.  S
 joins the backup in progress, whose snapshot may be older: it waits for the next one.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.purpose import MANUAL

@@ -1,7 +1,5 @@
 """The command `cancel-restore`, which cancels the restore of a lost cluster."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.reason import Reason, refusal

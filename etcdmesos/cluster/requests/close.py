@@ -4,8 +4,6 @@ A closed cluster rejects writes, and the backup target has all of its data, so a
 restore it without a loss.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.change_log.controller import new_backup_reason, require_fresh_users_read

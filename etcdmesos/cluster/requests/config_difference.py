@@ -1,7 +1,5 @@
 """The difference that a `config` command makes, with the changes that may be unintended apart."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The commands `config set`, `unset`, `apply` and `reset`, which change the cluster's settings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

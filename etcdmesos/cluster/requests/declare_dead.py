@@ -4,8 +4,6 @@ The scheduler then treats the members as proven dead, which can allow a reseed o
 request is refused while a member shows any sign of life.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

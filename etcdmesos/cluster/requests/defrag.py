@@ -1,7 +1,5 @@
 """The command `defrag`, which compacts etcd's history and then defragments each member."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.defrag import running as defrag

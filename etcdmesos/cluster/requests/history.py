@@ -1,7 +1,5 @@
 """The history's entries about operators' requests: one for the answer, and one for the result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from attrs import fields

@@ -3,8 +3,6 @@
 External members are those that run outside Mesos.  The operator starts and stops them.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

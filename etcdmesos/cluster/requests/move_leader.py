@@ -3,8 +3,6 @@
 Its precondition is in `membership/leader_transfer.py`, because the planners also use it.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.membership.leader_transfer import (
     all_probed_since,
     announce_transfer,

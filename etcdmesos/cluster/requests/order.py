@@ -4,8 +4,6 @@ The history and the HTTP API call such a request an order.  It can outlive the s
 accepted it, so an end condition may read only the order and the model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from attrs import frozen

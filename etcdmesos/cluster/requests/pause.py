@@ -1,7 +1,5 @@
 """The commands `pause` and `resume`.  A paused scheduler only monitors the cluster."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker, reset_failed_learners
 from etcdmesos.cluster.pause import end_pause
 from etcdmesos.cluster.reason import Reason, refusal

@@ -4,8 +4,6 @@ That data may have writes that the cluster lacks.  It belongs either to a leftov
 member that the cluster has left behind, or to a member of a lost cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The command `replace`, which adds a new member and then removes the named one."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.replies import member_blocker, reply_accepted, reply_refused, request_blocker

@@ -4,8 +4,6 @@ The request is refused unless quorum is lost.  With it, the operator confirms on
 unreachable members are not serving.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.decisions import decide

@@ -1,7 +1,5 @@
 """The command `resize`, which changes the number of members."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.configuration import resized, set_by_command, with_set_by_command
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker

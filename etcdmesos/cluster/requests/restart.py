@@ -1,7 +1,5 @@
 """The command `restart`, which restarts one member with its data."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.membership.expiry import certificate_blocker, save_restart_consent

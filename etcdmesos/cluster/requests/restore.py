@@ -4,8 +4,6 @@ Normally the cluster is lost: all its members are dead.  With `over_living` it i
 the restore is called a rollback.  A rollback first takes an undo backup of the current data.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -4,8 +4,6 @@ The preconditions that the planner also uses, `rollout_blocker` and `undo_blocke
 `cluster/rollout/`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

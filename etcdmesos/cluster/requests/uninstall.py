@@ -3,8 +3,6 @@
 Both take the cluster's name, as a safeguard against sending them to the wrong scheduler.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.migration.members import uninstall_blocker

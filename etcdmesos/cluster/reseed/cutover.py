@@ -4,8 +4,6 @@ From then on clients are sent to the seed, the tasks of all other members are ki
 members are added as usual.  This module sends no commands itself.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster

@@ -4,8 +4,6 @@ Each event is a decision about a reseed.  The actions change the model and its r
 then saves the new stage.  `stages.py` sends the commands of that stage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from attrs import evolve, frozen

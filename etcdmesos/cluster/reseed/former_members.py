@@ -5,8 +5,6 @@ again, because clients have seen higher revisions since.  Its members get no por
 their data like members whose addresses have changed, and an ordinary reseed follows.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.choice import leftovers_after_going_back

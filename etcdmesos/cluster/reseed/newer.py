@@ -4,8 +4,6 @@ This module starts the searches and handles their results.  `safety/seed_choice.
 copy is used.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.changes import SEGMENT_SUFFIX

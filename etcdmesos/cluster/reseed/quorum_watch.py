@@ -1,7 +1,5 @@
 """These actions track how long quorum has been lost."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.health import writes_stopped_at

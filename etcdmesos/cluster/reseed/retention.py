@@ -3,8 +3,6 @@
 The files of the two newest attempts are always kept.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.members import last_report, reachable_members
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DeleteReseedFiles

@@ -4,8 +4,6 @@ The seed must report a new cluster ID and itself as the leader, list only itself
 commit a write.
 """
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.decisions import NotYet

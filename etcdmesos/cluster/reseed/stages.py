@@ -6,8 +6,6 @@ resume the reseed at any point.  The decisions made here are the events of
 `statecharts/reseed.yaml`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping
 

@@ -1,7 +1,5 @@
 """The timeouts of a reseed's stages grow with the size of the database."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.queries.recovery_attempt import recovery_report
 from etcdmesos.cluster.state.model import Model

@@ -10,8 +10,6 @@ replace writes that only a minority has.  A snapshot with such writes is therefo
 former member's backup, which is restored only by name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdmesos.backups.history import last_reachable_revision

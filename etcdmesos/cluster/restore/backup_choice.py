@@ -1,7 +1,5 @@
 """Turns the result of a backup's check into a decision of the restore that is in progress."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.decisions import Decision, decide

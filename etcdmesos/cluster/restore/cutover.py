@@ -3,8 +3,6 @@
 This module sends no commands itself.
 """
 
-from __future__ import annotations
-
 from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster
 from etcdmesos.cluster.leftovers.choice import leftovers_after_restore
 from etcdmesos.cluster.state.bootstrap import BootstrapView

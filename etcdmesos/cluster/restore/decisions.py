@@ -4,8 +4,6 @@ Each event is a decision about a restore.  The actions change the model and its 
 then saves the new stage.  `stages.py` sends the commands of that stage.
 """
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source

@@ -3,8 +3,6 @@
 A result that arrives after its stage is over is ignored.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import MissingBackup, NoKey

@@ -3,8 +3,6 @@
 Mesos delivers a message at most once, so a command is repeated until a report confirms it.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.queries.recovery_attempt import recovery_report

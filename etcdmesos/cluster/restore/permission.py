@@ -5,8 +5,6 @@ no member can be alive, because a live member's data is newer than any backup, o
 requests a rollback (`rollback.py`).
 """
 
-from __future__ import annotations
-
 from shlex import join
 
 from attrs import evolve
@@ -122,7 +120,7 @@ def source_blocker(model: Model, source: Source) -> Reason | None:
     """
     try:
         backup = known_backup(model, source)
-    except (NoSuchBackup, DamagedBackup):
+    except NoSuchBackup, DamagedBackup:
         return None
     # For a point in time, the snapshot is yet to be built from the backup and the change log.
     if backup is None or source.at is not None:

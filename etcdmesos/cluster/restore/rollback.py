@@ -9,8 +9,6 @@ Then a reseed begins: all members are held, the undo gets their last writes (`..
 and one of them restores the backup.  If that fails, they restart with their own data.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.source import Source

@@ -5,8 +5,6 @@ scheduler can resume the restore at any point.  The decisions made here are the 
 `statecharts/restore.yaml`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import evolve

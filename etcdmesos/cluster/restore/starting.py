@@ -7,8 +7,6 @@ Members may still have tasks, which serve clients or keep Mesos from deleting da
 the restore is pending until its source has been read, so that a bad source stops no task.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.source import Source

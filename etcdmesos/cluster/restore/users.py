@@ -1,7 +1,5 @@
 """Warns if a restore would change who has access to etcd, judging by the backups' manifests."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.restored import access_warning

@@ -8,8 +8,6 @@ A member is restarted with its data, or replaced if it cannot stay where it is. 
 both.  This file only marks the next member in the record, and decides when to stop.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.purpose import BEFORE_ROLLOUT_STEP

@@ -1,7 +1,5 @@
 """Planners propose these acts to the gate, and the gate answers with a verdict."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from attrs import frozen

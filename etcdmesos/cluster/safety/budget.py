@@ -1,7 +1,5 @@
 """The disruption budget allows stopping a healthy voter only while all other voters serve."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.queries.alarms import CORRUPT, alarm_kinds, corrupt_ids

@@ -5,8 +5,6 @@ An unusable part is saved in the attempt's failures, under a segment's name or o
 below.
 """
 
-from __future__ import annotations
-
 from etcdmesos.backups.changes import SEGMENT_SUFFIX
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies

@@ -1,7 +1,5 @@
 """This rule of the gate covers members with expired certificates.  `gate.py` states it in prose."""
 
-from __future__ import annotations
-
 from etcdmesos.certificates.contents import CLOCK_SKEW_SECONDS
 from etcdmesos.cluster.queries.expiry import (
     answered_last_probe,

@@ -80,8 +80,6 @@ When are writes stopped?
 `origin.py` says when a new cluster may be bootstrapped, restored or adopted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

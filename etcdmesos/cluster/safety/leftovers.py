@@ -1,7 +1,5 @@
 """These rules of the gate protect the data of former members.  `gate.py` states them in prose."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.health import serves_every_write
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, out_of_capacity

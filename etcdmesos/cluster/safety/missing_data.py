@@ -1,7 +1,5 @@
 """These rules of the gate cover data that was written off.  `gate.py` states them in prose."""
 
-from __future__ import annotations
-
 import math
 
 from etcdmesos.cluster.queries.missing_data import (

@@ -5,8 +5,6 @@ step that has begun cannot be interrupted.  It takes a voter out of service, whi
 counts.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Mapping
 

@@ -20,8 +20,6 @@ replace a cluster with the data that it once began with.  These flags name the d
 unreadable target delays them only for a limited time.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Manifest, origin_in

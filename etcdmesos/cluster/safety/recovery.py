@@ -1,7 +1,5 @@
 """These rules of the gate cover reseeds and restores.  `gate.py` states them in prose."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdmesos.cluster.queries import copies

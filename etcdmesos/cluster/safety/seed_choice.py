@@ -4,8 +4,6 @@ The gate waits for a copy that is known to be newer until the operator names ano
 -reseed-policy applies only to copies that may be newer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest

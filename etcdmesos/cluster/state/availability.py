@@ -1,7 +1,5 @@
 """Whether clients can write to the cluster.  `health/availability.py` computes these values."""
 
-from __future__ import annotations
-
 import enum
 
 from attrs import frozen

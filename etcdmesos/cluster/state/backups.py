@@ -3,8 +3,6 @@
 None of it is saved in the record.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The scheduler's progress in bootstrapping a new cluster.  None of it is saved."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason

@@ -3,8 +3,6 @@
 `Closure` is saved in the record.  `ClosingView` is kept only in memory.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import frozen

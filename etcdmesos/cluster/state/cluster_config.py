@@ -4,8 +4,6 @@ Each scheduler has its own values until `etcd-mesos-ctl config apply` stores one
 Field names are keys of the stored JSON, so they cannot be renamed.
 """
 
-from __future__ import annotations
-
 from typing import Any, Literal
 
 from attrs import fields_dict, frozen

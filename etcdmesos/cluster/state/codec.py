@@ -3,8 +3,6 @@
 Only this module knows the older schemas.  `tests/data/records` has an example of each.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

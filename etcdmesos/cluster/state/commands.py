@@ -5,8 +5,6 @@ Each ends in exactly one event (see `ports.CommandPort`).  The docstrings say wh
 allowed.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ form `field:OPERATOR:value,…` follows the "Marathon-style" constraints of DC/O
 `placement/selection.py` selects agents within these rules.
 """
 
-from __future__ import annotations
-
 import enum
 import json
 import re

@@ -1,7 +1,5 @@
 """The description that each scheduler publishes about itself in the election."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 
@@ -43,5 +41,5 @@ class Contender:
                 version=str(stored.get("version", "")),
                 settings={name: str(value) for name, value in stored.get("settings", {}).items()},
             )
-        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError:
             return None

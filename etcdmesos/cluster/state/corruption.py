@@ -1,7 +1,5 @@
 """The in-memory state of the comparisons of the members' data, which detect corruption."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The in-memory state of a defragmentation, which frees space in the members' databases."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason

@@ -4,8 +4,6 @@ etcd's totals count from its start, so only their differences are used.  One sta
 disk slow, and one good moment does not make it fast again.
 """
 
-from __future__ import annotations
-
 from typing import Self
 
 from attrs import evolve, frozen

@@ -1,7 +1,5 @@
 """Tracks etcd's raft term, in order to warn when its leader changes too often."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from attrs import evolve, frozen

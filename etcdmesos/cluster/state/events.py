@@ -4,8 +4,6 @@ An event never carries a decision.  The snake_case name of a class is its name i
 `statecharts/cluster.yaml`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import field, frozen

@@ -4,8 +4,6 @@ The measure is the part of the database that is in use.  The file itself grows i
 after etcd has reused its free pages.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple, Self
 
 from attrs import evolve, frozen

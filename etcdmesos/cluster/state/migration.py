@@ -3,8 +3,6 @@
 All but `AdoptionView` is saved in the record, with Unix times.
 """
 
-from __future__ import annotations
-
 import enum
 
 from attrs import frozen

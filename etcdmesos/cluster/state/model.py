@@ -6,11 +6,9 @@ scheduler has to observe it again.  Mappings are never changed in place.
 Times are seconds on the controller's monotonic clock, unless a docstring says Unix time.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 from attrs import evolve, field, frozen
 
@@ -52,8 +50,6 @@ from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
 from etcdmesos.protocol.orders import Order
 from etcdmesos.statemachine.context import Stateful, StepContext, with_fields
-
-V = TypeVar("V")
 
 EXECUTOR_RUNNING_STATES = (TaskState.STARTING, TaskState.RUNNING)
 """In these task states, an executor is running and can receive commands."""
@@ -627,7 +623,7 @@ class Context(StepContext[Model]):
         return self.update(record=record.with_member(member))
 
 
-def without(mapping: Mapping[str, V], *keys: str) -> dict[str, V]:
+def without[V](mapping: Mapping[str, V], *keys: str) -> dict[str, V]:
     """Return a copy of `mapping` without `keys`."""
     remaining = dict(mapping)
     for key in keys:

@@ -4,8 +4,6 @@ A new observation is a field of `MemberView` or `TaskView`.  `observe/pruning.py
 with its member or task.
 """
 
-from __future__ import annotations
-
 import math
 
 from attrs import asdict, field, frozen

@@ -3,8 +3,6 @@
 They are kept only in memory, so another scheduler starts without the history of failures.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

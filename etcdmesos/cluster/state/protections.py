@@ -1,8 +1,6 @@
 """The settings that protect a cluster's data.  The record holds them, so that a scheduler with
 other flags cannot weaken them unnoticed.  Each manifest has a copy, which outlives the record."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 
@@ -112,5 +110,5 @@ def from_manifest(stored: Mapping[str, Any]) -> tuple[Protections, float]:
     try:
         protections = manifest_protections(_converter.structure(stored, Protections))
         return protections, float(stored["acknowledged_at"])
-    except (cattrs.BaseValidationError, KeyError, TypeError, ValueError):
+    except cattrs.BaseValidationError, KeyError, TypeError, ValueError:
         return UNPROTECTED, 0.0

@@ -4,8 +4,6 @@
 unless its metadata has another in `stored_as`.  Nothing here makes a decision.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 from typing import Any

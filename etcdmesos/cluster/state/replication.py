@@ -1,7 +1,5 @@
 """What the leader and the executor report about a member that probes do not show as serving."""
 
-from __future__ import annotations
-
 import math
 from typing import Self
 

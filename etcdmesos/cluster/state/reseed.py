@@ -4,8 +4,6 @@ The record stores the current attempt (`Reseed`) and the successful ones (`Compl
 Unix times.  `Continuation`, `LogSearch` and `UnreadBackup` are kept only in memory.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

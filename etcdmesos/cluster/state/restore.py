@@ -4,8 +4,6 @@ The record stores the current or abandoned restore (`Restore`) and the successfu
 (`CompletedRestore`), with Unix times.  `Rollback` and `RestoreView` are kept only in memory.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ Durations are in seconds and sizes in MiB, unless a field says otherwise.  A pai
 second.
 """
 
-from __future__ import annotations
-
 import enum
 import math
 

@@ -1,7 +1,5 @@
 """How quickly a member's etcd responds, and what the scheduler has done about slow members."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Mapping, Sequence

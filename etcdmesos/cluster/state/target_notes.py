@@ -4,8 +4,6 @@ They are stored in `extensions`, so a standby of an earlier release can still ta
 them outdated, which does no harm.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import asdict, evolve, fields_dict, frozen

@@ -1,7 +1,5 @@
 """Reads advice.yaml, which says what the terms of the status mean and what to do about them."""
 
-from __future__ import annotations
-
 import pkgutil
 from collections.abc import Callable, Mapping
 

@@ -3,8 +3,6 @@
 They hang if the new cluster starts at a low raft index, as `etcd/seed_index.py` explains.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.launch_config import program_versions

@@ -1,7 +1,5 @@
 """Explains why the cluster is at risk or down.  An incident shows the result as its cause."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.health.availability import failed_voters, is_absent_as_planned
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.queries.agreement import members_disagree

@@ -1,7 +1,5 @@
 """Warnings about certificates that expire, and the next step once they have expired."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.expiry import (

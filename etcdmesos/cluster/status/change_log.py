@@ -1,7 +1,5 @@
 """Describes the state of the change log for the admin API and the history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -4,8 +4,6 @@ An operator closes a cluster before moving it to another data centre.  An etcd a
 writes, and the last of them are stored at the backup target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

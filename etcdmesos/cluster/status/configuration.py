@@ -1,7 +1,5 @@
 """Shows the cluster's settings, and how what runs differs from them."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Reports the results of comparing the members' data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

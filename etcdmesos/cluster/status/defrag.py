@@ -1,7 +1,5 @@
 """Describes a defragmentation of the members for the admin API and the history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

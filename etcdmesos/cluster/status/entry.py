@@ -4,8 +4,6 @@ The log, GET /v1/events and `etcd-mesos-ctl events` show these entries.  This mo
 from the code that creates them, because the client and `etcd-mesos-ctl` need nothing else.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Hashable, Mapping

@@ -4,8 +4,6 @@ Findings are computed from the model on every call.  They are not stored, and no
 them.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -3,8 +3,6 @@
 The times come from the code that decides, so a forecast has no timeouts of its own.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve, frozen

@@ -5,8 +5,6 @@ before and after the step.  Nothing is decided here, and no code parses the text
 timers appear only through the changes that they cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Explains which flags have no effect on this cluster, or no effect yet."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.migration.decisions import with_adopted_cluster

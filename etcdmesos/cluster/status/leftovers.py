@@ -4,8 +4,6 @@ A leftover is a former member whose data is kept, because it may have writes tha
 in a reseed or restore, or because the member was removed as corrupt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -6,8 +6,6 @@ machine that shows a sign of life.  A new master ignores the call for an agent t
 registered again, so the command is `declare-dead` in that case.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the task whose sandbox has a member's logs."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 from etcdmesos.cluster.state.model import Model

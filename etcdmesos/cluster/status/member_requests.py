@@ -5,8 +5,6 @@ scheduler applies these rules to its model.  The client applies them to the stat
 is older or has lost the request, so this module must stay quick to import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

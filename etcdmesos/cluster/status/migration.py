@@ -3,8 +3,6 @@
 An external member is an etcd that belongs to the cluster but does not run as a Mesos task.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Reports members that are slow or stuck."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.health.availability import availability

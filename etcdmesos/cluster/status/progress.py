@@ -4,8 +4,6 @@ The steps are derived from the record and the phase.  Nothing is decided here, a
 the texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Their reports are not authenticated.  They are not part of the model, so no decision can use them.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import Any

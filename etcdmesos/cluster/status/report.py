@@ -3,8 +3,6 @@
 The fields of the original etcd-mesos come first, and their names never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ A reseed starts a new cluster from the data of one surviving member, the seed.  
 running cluster to a backup goes through the same stages.  No code parses the texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 

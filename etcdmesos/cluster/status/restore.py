@@ -3,8 +3,6 @@
 A rollback is a restore over a running cluster.  No code parses the texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Explains what a rollout is waiting for, and which clients it will lock out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.former_settings import UNDONE

@@ -1,7 +1,5 @@
 """Lists the running schedulers, and how their settings differ from the active scheduler's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

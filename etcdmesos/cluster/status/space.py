@@ -1,7 +1,5 @@
 """Warns when a member's database is close to its quota, or too large for a reseed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

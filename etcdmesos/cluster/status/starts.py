@@ -1,7 +1,5 @@
 """Explains why a member has not started yet, with the best known cause, also between attempts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.launch_config import RAISED_MEMORY_KEY

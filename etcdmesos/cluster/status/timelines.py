@@ -3,8 +3,6 @@
 A timeline is the series of backups of one cluster.  An uninstall marks it as ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import Manifest, origin_in, origin_of

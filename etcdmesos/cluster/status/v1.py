@@ -4,8 +4,6 @@ Points in time replace the durations of /stats.  A body therefore changes only w
 happens, and clients can watch it for changes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The first line of `status`: can clients write, and since when?"""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

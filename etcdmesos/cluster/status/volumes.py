@@ -1,7 +1,5 @@
 """Lists the cluster's persistent volumes for the admin API."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

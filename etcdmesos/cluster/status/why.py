@@ -4,8 +4,6 @@ The reasons come from the code that decides.  This module only collects them, in
 an operator should read them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from etcdmesos.cluster.defrag.running import current_defrag_step

@@ -4,8 +4,6 @@ The master keeps the labels, so a lost record can be rebuilt from them.  They ar
 must not contain secrets.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Self
@@ -94,7 +92,7 @@ class Labels:
         try:
             token = format_token(cluster_name, framework_id, parsed.generation)
             parsed.member()  # raises if a label is missing or invalid
-        except (KeyError, ValueError, AttributeError):
+        except KeyError, ValueError, AttributeError:
             return None
         is_own_task = (texts.get("cluster"), texts.get("token")) == (cluster_name, token)
         return parsed if is_own_task else None

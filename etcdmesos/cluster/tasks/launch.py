@@ -1,7 +1,5 @@
 """This module builds new members and their Mesos tasks from a placement."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from attrs import evolve, frozen

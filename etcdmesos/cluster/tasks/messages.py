@@ -1,7 +1,5 @@
 """This module wraps commands for a member's executor in Mesos framework messages."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.commands import SendMessage
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol import orders

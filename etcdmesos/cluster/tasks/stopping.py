@@ -3,8 +3,6 @@
 A stray is a running task that belongs to no member and no leftover in the record.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from etcdmesos.cluster.queries.damage import is_given_up, keeps_last_copy_aside

@@ -1,7 +1,5 @@
 """The proxy: connects the controller in `etcdmesos.proxy` to its adapters."""
 
-from __future__ import annotations
-
 import random
 import socket
 import time

@@ -1,7 +1,5 @@
 """Sets up the front that clients connect to: the tcp front, or one of etcd's proxies."""
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

@@ -1,7 +1,5 @@
 """Keeps a proxy's status for its metrics port, and logs the problems with its TLS files."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime

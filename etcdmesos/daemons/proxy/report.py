@@ -1,7 +1,5 @@
 """Builds the report that the proxy sends with each request to its scheduler."""
 
-from __future__ import annotations
-
 import socket
 
 from etcdmesos.adapters.certificates.chain import client_expiry

@@ -1,7 +1,5 @@
 """Logs the proxy's steps."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Verifies the scheduler's detected address once a Mesos master is known."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from ipaddress import ip_address

@@ -1,7 +1,5 @@
 """The scheduler's admin interface, with the events and measurements that it shows."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack

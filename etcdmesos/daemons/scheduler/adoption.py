@@ -1,7 +1,5 @@
 """The dry run of an adoption, which changes nothing."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Opens the artifact port, where agents fetch programs and executors exchange snapshots."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Builds the scheduler's ports for backups, the change log and restores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path

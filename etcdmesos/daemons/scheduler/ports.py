@@ -1,7 +1,5 @@
 """Builds the scheduler's ports for Mesos, etcd and the CA."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Decides when a scheduler's start has succeeded."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.events import LeaderSeen, RecordLoaded, RecordUnavailable
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record

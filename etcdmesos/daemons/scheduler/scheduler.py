@@ -1,7 +1,5 @@
 """Connects the cluster's controller to its adapters."""
 
-from __future__ import annotations
-
 import os
 import socket
 import time

@@ -1,7 +1,5 @@
 """Completes and tests the settings of a `config` command, before the controller stores them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """What the schedulers of a cluster share: the record, the history and the election."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from typing import Protocol
 

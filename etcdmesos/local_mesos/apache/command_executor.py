@@ -37,7 +37,7 @@ def parse_duration(text: str) -> float:
 class CommandExecutor:
     """Runs one task.  Other threads queue events, and the thread of `run` handles them."""
 
-    def __init__(self, environment: "os._Environ[str]") -> None:
+    def __init__(self, environment: os._Environ[str]) -> None:
         self._agent = environment["MESOS_AGENT_ENDPOINT"]
         self._ids = {
             "executor_id": {"value": environment["MESOS_EXECUTOR_ID"]},
@@ -153,7 +153,7 @@ class CommandExecutor:
         self._send_update("TASK_RUNNING")
         threading.Thread(target=self._wait_for_exit, args=(self._process,), daemon=True).start()
 
-    def _wait_for_exit(self, process: "subprocess.Popen[bytes]") -> None:
+    def _wait_for_exit(self, process: subprocess.Popen[bytes]) -> None:
         self._events.put({"type": "ENDED", "status": process.wait()})
 
     def _on_command_exit(self, status: int) -> None:

@@ -1,7 +1,5 @@
 """The control API's actions on Apache Mesos, which signal its processes for tests and demos."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client
@@ -209,7 +207,7 @@ def _get_json_blocking(address: str, path: str) -> Json | None:
         text = response.read().decode(errors="replace")  # Mesos passes on any bytes in attributes
         body: Json | None = json.loads(text) if response.status == 200 else None
         return body
-    except (OSError, http.client.HTTPException, ValueError):
+    except OSError, http.client.HTTPException, ValueError:
         return None
     finally:
         connection.close()

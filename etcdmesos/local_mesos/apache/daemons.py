@@ -1,7 +1,5 @@
 """Starts, kills, pauses and restarts the processes of Apache Mesos masters and agents."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import inspect
@@ -13,7 +11,6 @@ import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from etcdmesos.local_mesos import fetching, process_tree
 from etcdmesos.local_mesos.apache import command_executor, containerizer, daemon
@@ -102,7 +99,7 @@ class Daemon:
         try:
             connection.request(*self._health_request, {"Content-Type": "application/json"})
             return connection.getresponse().status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
         finally:
             connection.close()
@@ -181,7 +178,6 @@ LAUNCHER = {
     "mesos-fetcher": fetching,
     "mesos-executor": command_executor,
 }
-_Kind = TypeVar("_Kind", bound=Daemon)
 
 
 class ApacheMesos:
@@ -226,9 +222,9 @@ class ApacheMesos:
         self.agents.append(agent)
         return agent
 
-    def _create_daemon(
-        self, kind: type[_Kind], name: str, address: str, flags: dict[str, str]
-    ) -> _Kind:
+    def _create_daemon[Kind: Daemon](
+        self, kind: type[Kind], name: str, address: str, flags: dict[str, str]
+    ) -> Kind:
         folder = self._work_dir / name
         hostname, _, _ = address.partition(":")
         flags = {"work_dir": str(folder), "hostname": hostname} | flags

@@ -1,7 +1,5 @@
 """An agent's read-only endpoints, such as /state, /containers, /flags and the operator API."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

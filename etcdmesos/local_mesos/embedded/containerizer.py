@@ -3,8 +3,6 @@
 This module does the I/O.  `model.executors` decides when.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """The control API's actions on the embedded Mesos, which inject faults for tests and demos."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from etcdmesos.local_mesos.calls import Refused

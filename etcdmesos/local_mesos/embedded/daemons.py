@@ -4,8 +4,6 @@ A killed daemon never responds again, and a paused daemon responds once it resum
 and `model.agent` make the decisions.
 """
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Callable
 from random import Random

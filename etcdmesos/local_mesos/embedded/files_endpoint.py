@@ -1,7 +1,5 @@
 """/files of an agent: browse, read and download sandboxes, by real and by virtual path."""
 
-from __future__ import annotations
-
 import base64
 import grp
 import os

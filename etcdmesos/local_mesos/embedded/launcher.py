@@ -3,8 +3,6 @@
 Containers outlive their agent's daemon, but never the process that hosts the embedded Mesos.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

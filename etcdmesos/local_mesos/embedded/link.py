@@ -4,8 +4,6 @@ The control API can cut a connection, and drop or delay single messages.  All ot
 in order.  This module does not interpret them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 This module assembles the daemons, and kills, partitions and restarts them for the control API.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The operator API of the master: POST /api/v1, answers and the event stream of SUBSCRIBE."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Builds the JSON of the master's /state, /slaves, /frameworks, /tasks and /state-summary."""
 
-from __future__ import annotations
-
 from etcdmesos.local_mesos.model import resources
 from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.local_mesos.model.records import (

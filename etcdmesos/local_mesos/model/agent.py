@@ -3,8 +3,6 @@
 The `executors` module launches and terminates executors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The master's handling of agents: registration, disconnection, health checks and removal."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.local_mesos.model import tasks

@@ -1,7 +1,5 @@
 """The life cycle of executors on an agent, and the status updates that the agent generates."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 A framework has one scheduler at a time.  It is removed if it has none for its failover timeout.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.local_mesos.model import tasks, validation

@@ -1,7 +1,5 @@
 """The leading master, which routes schedulers' calls and agents' messages to its components."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

@@ -3,8 +3,6 @@
 An agent sends one update per task at a time, and repeats it until the scheduler acknowledges it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import define, field, frozen

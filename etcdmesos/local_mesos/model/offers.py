@@ -4,8 +4,6 @@ All free resources of an agent go to the framework with the lowest dominant shar
 (dominant resource fairness).  Resources that a framework declines are filtered for a while.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from etcdmesos.local_mesos.model import resources

@@ -5,8 +5,6 @@ the error only if the operation has an ID.  Otherwise the failure shows in later
 task is launched on the missing resources.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 

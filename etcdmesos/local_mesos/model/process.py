@@ -3,15 +3,13 @@
 The settings are Mesos' own flags, with Mesos' own defaults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from attrs import frozen
 
-Json: TypeAlias = dict[str, Any]
-JsonView: TypeAlias = Mapping[str, Any]
+type Json = dict[str, Any]
+type JsonView = Mapping[str, Any]
 """A read-only JSON object."""
 
 

@@ -3,8 +3,6 @@
 A master failover loses the `MasterRecords`.  Only the `Registry` passes to the next master.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 

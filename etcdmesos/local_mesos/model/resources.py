@@ -8,8 +8,6 @@ of a reservation, a volume or a separate disk is a `TaggedKind`.  The allocator 
 roles, so they are not stored here.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A terminal task never runs again, and an agent's disk outlives the agent process
 only data and pure conversions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, Protocol

@@ -1,7 +1,5 @@
 """Pure validation of frameworks, tasks and offers, with Mesos' own error messages."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 from typing import Any

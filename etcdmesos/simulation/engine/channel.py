@@ -5,8 +5,6 @@ retransmits.  The peer notices a process's exit as soon as the link is open, but
 when the host is back.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

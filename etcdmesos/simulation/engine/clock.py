@@ -4,8 +4,6 @@ Calls that are due at the same instant run in the order in which they were sched
 always gives the same trace.  This module uses neither random numbers nor the real clock.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from heapq import heappop, heappush

@@ -4,12 +4,10 @@ Both follow the rules of `statemachine/loop.py`.  Here, a save takes virtual tim
 can be paused, resumed, or killed between any two commands.  This module injects no faults itself.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from etcdmesos.errors import StoreError
 from etcdmesos.simulation.engine.clock import Clock, Timer
@@ -30,11 +28,8 @@ from etcdmesos.statemachine.step import (
 
 __all__ = ["CoreHost", "ErasableStore", "Store"]
 
-M = TypeVar("M")
-R = TypeVar("R")
 
-
-class Store(Protocol[R]):
+class Store[R](Protocol):
     """A record store that responds in virtual time.  It calls each `done` once, now or later."""
 
     def load(self, done: Callable[[R | StoreError | None], None], /) -> None:
@@ -55,7 +50,7 @@ class Store(Protocol[R]):
 
 
 @runtime_checkable
-class ErasableStore(Store[R], Protocol[R]):
+class ErasableStore[R](Store[R], Protocol):
     """A Store whose record can be deleted or renamed."""
 
     def delete(self, done: Callable[[StoreError | None], None], /) -> None:
@@ -67,7 +62,7 @@ class ErasableStore(Store[R], Protocol[R]):
         ...
 
 
-class CoreHost(Generic[M, R]):
+class CoreHost[M, R]:
     """One process that runs a controller, from `start` until Exit or `kill`.
 
     The controller's exceptions go to `on_error`, or else to the caller that advances the clock.

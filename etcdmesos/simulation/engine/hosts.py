@@ -4,11 +4,9 @@ A disk maps paths to objects, such as an etcd data directory.  Each object is re
 deleted as a whole, and outlives the process that wrote it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from attrs import Factory, define, field
 
@@ -239,16 +237,13 @@ class Hosts:
         return tuple(self._hosts.values())
 
 
-M = TypeVar("M")
-R = TypeVar("R")
-
 MAX_RESUME_DELAY_SECONDS = 0.02
 """After SIGCONT, the adapters' threads resume up to this much later than the controller."""
 MAX_STEPS_PER_SECOND = 400
 """More steps than this in one virtual second count as an endless loop."""
 
 
-class Supervised(Generic[M, R]):
+class Supervised[M, R]:
     """A program on one machine, which a supervisor restarts with a new model whenever it exits.
 
     Its process can be paused, resumed, or killed before any command or save.  A subclass implements

@@ -7,8 +7,6 @@ Calls fail as they do over TCP.  A refused connection, a connect timeout, a brok
 response timeout are separate outcomes, because a caller learns different things from them.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from random import Random

@@ -1,7 +1,5 @@
 """The controller's process in a Trial: its steps, its disk, and its calls to the machines."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence

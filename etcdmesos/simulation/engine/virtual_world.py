@@ -3,8 +3,6 @@
 A seed always gives the same trace.  This module does not know what runs on the machines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Any

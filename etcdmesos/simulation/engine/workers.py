@@ -1,7 +1,5 @@
 """Runs simulations in several processes."""
 
-from __future__ import annotations
-
 import multiprocessing
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Machines reboot with new addresses, and keep their names and disks."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

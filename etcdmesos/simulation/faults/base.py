@@ -1,7 +1,5 @@
 """The base class and the registry of the cluster's faults, and helpers that they share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, ClassVar
 

@@ -1,7 +1,5 @@
 """Faults that affect the change log, and the operator's commands that use it."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """A fault that changes a member's data without any error."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from attrs import frozen

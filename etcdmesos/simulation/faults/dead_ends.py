@@ -3,8 +3,6 @@
 Their damage outlasts `World.heal`, so the scheduler or its advice must lead back to the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar

@@ -1,7 +1,5 @@
 """Says which faults are disasters.  All others are ordinary, in any number and combination."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from etcdmesos.simulation.accidents import Fault

@@ -1,7 +1,5 @@
 """Full disks and slow replays of etcd's log.  No disk is lost, so no data may be lost."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from attrs import frozen

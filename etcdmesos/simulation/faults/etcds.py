@@ -1,7 +1,5 @@
 """Faults of etcd processes, of the disks under them, and of the executors that run them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

@@ -3,8 +3,6 @@
 Two faults here only look like gray failures: the scheduler must not act on them.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

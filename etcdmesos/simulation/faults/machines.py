@@ -1,7 +1,5 @@
 """Faults of machines: agents and their hosts, power, disks and volumes."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -3,10 +3,8 @@
 Faults during a reseed are in `recoveries`.
 """
 
-from __future__ import annotations
-
 from itertools import product
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -22,8 +20,6 @@ from etcdmesos.simulation.faults.base import (
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.executor.host import ExecutorHost
     from etcdmesos.simulation.world import World
-
-T = TypeVar("T")
 
 
 @frozen(kw_only=True)
@@ -294,7 +290,7 @@ def kill_majority(
     return [executor for executor in running if executor not in victims]
 
 
-def choose_majority(items: list[T], pick: int, leave: int = 1) -> list[T]:
+def choose_majority[T](items: list[T], pick: int, leave: int = 1) -> list[T]:
     """Return a bare majority of `items` or, half the time, all but `leave` if that is more."""
     quorum = len(items) // 2 + 1
     # Callers also make choices from `pick`.  Dividing by 7 keeps these two from following theirs.

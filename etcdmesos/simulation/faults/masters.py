@@ -1,7 +1,5 @@
 """Faults of the Mesos master, its offers and status updates, and its maintenance schedule."""
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Faults during the replacement of a member, and manual changes to etcd's member list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Faults of the network between any two machines, in one direction or both."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Operators' commands, changes to etcd's authentication, and faults of external members."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen

@@ -1,7 +1,5 @@
 """Outages that last for minutes, and power cuts after which machines return one by one."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

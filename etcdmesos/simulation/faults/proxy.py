@@ -1,7 +1,5 @@
 """Faults that mislead the proxy, or leave it without its scheduler."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """Faults in which the record is lost or rolled back, or a scheduler restarts without a flag."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen

@@ -1,7 +1,5 @@
 """Faults during reseeds, restores and backups, and the operator's requests for them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

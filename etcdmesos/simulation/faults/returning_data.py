@@ -1,7 +1,5 @@
 """Faults in which data returns after the scheduler has declared it lost."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

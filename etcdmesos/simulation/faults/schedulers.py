@@ -1,7 +1,5 @@
 """Faults of the scheduler's process, and of ZooKeeper, where its record is."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

@@ -1,7 +1,5 @@
 """A backup target that answers, but does not show its backups."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

@@ -4,8 +4,6 @@ The truth comes from the etcd processes and the network, not from the scheduler'
 is judged here: see `oracles/headline.py`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.health.availability import availability

@@ -4,8 +4,6 @@ It takes only the name of an undo backup from the record, as the operator does. 
 here: see `oracles/data.py`.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import re

@@ -3,8 +3,6 @@
 It never reads the record.  Nothing is judged here: see `oracles/corruption.py`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The truth comes from the etcd processes, the disks and the network.  Nothing is 
 `oracles/gray.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Nothing is judged here: see `oracles/harm.py`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.state.commands import MoveLeader, RemoveMember

@@ -3,8 +3,6 @@
 It never reads the follower's state.  Nothing is judged here: see `oracles/change_log.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 The truth comes from the etcd processes, not from the scheduler.  Nothing is judged here.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import define

@@ -3,8 +3,6 @@
 Routine probes and timers are left out, but the changes that they cause are not.
 """
 
-from __future__ import annotations
-
 from etcdmesos.change_log.model import ReadChanges
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e

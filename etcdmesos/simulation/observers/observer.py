@@ -4,8 +4,6 @@ The observer sees saved records, the etcd processes, and the steps of the execut
 It checks nothing and changes nothing.
 """
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Looks at the cluster from outside: reads the status as an operator, and writes as a client."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ An outage of the Mesos master, of ZooKeeper or of a scheduler makes no copy unre
 keeps the scheduler from looking.  Nothing is judged here.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections import defaultdict

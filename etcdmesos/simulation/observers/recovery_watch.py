@@ -1,7 +1,5 @@
 """Detects the recoveries that have happened in a world, from etcd, ZooKeeper and the clients."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from etcdmesos.simulation import facts as f

@@ -1,7 +1,5 @@
 """The oracle on what happens when the operator does what the status advises."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.simulation.advice_facts import AdviceFollowed

@@ -4,10 +4,8 @@ Every entry comes from a fact, never from the controller's plans.  This module c
 its `oracle` decorator registers the functions that do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field, frozen
 
@@ -540,12 +538,13 @@ _FACT_HANDLERS: dict[type[f.Fact], Callable[[Ledger, Any], None]] = {
 # `Ledger.hear` and before `Ledger.note`, so the ledger already has the event that a scheduler
 # received, but not yet the fact's effects.
 
-OracleFunction = TypeVar("OracleFunction", bound=Callable[[Ledger, Any], Verdict])
 
 _registered: dict[str, Oracle] = {}
 
 
-def oracle(invariant: Invariant, *kinds: type[Fact]) -> Callable[[OracleFunction], OracleFunction]:
+def oracle[OracleFunction: Callable[[Ledger, Any], Verdict]](
+    invariant: Invariant, *kinds: type[Fact]
+) -> Callable[[OracleFunction], OracleFunction]:
     """Register a function as a check of `invariant` on these event classes, by default all."""
     if callable(invariant):
         raise TypeError("@oracle needs an invariant first, as in @oracle(Invariant.STRAYS)")

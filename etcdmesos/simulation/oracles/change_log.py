@@ -4,8 +4,6 @@ They compare the acknowledged writes, the clusters' commits and the target's con
 `log_watch.py` supplies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import (

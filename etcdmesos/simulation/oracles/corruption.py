@@ -1,8 +1,6 @@
 """Oracles on members whose data differs.  `damage_watch.py` says which members really have wrong
 values, so the scheduler's marks excuse nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.reason import Code

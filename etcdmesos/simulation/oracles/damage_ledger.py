@@ -1,7 +1,5 @@
 """The part of the ledger that tracks corrupt members, and what schedulers did about them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

@@ -3,8 +3,6 @@
 They compare the acknowledged writes with what every disk, volume and backup really holds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from etcdmesos.simulation.facts import ClusterBegan, CopyDestroyed, LeaderElected, WriteAcknowledged

@@ -1,7 +1,5 @@
 """The part of the ledger that tracks clusters and lost writes.  It never reads the record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from attrs import define, evolve, field, frozen

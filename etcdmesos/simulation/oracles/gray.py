@@ -1,7 +1,5 @@
 """Oracles on gray failures.  `gray_watch.py` says which members really are stuck or slow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import RepairBegun, ServingReported, SlownessBlamed, StopPlanned

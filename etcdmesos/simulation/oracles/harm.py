@@ -1,7 +1,5 @@
 """The oracle on needless disruptions.  `harm_watch.py` says what came before each one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import Disrupted

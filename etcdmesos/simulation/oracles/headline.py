@@ -1,7 +1,5 @@
 """The oracle on the first line of `status`.  `client_watch.py` says whether clients could write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.state.availability import State

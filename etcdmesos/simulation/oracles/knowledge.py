@@ -4,8 +4,6 @@ Every entry comes from the events that it received and the commands that it sent
 controller's plans.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Oracles on the preconditions of changes: a saved record, a subscription, and an election."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from etcdmesos.cluster.state.commands import (

@@ -4,8 +4,6 @@ No oracle is switched off then.  The ledger forgets only what no scheduler can k
 never the acknowledged writes or what disks and backups hold.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

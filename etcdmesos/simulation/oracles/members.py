@@ -1,7 +1,5 @@
 """Oracles on members: names, data, number, placement, bootstraps, and reported health."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

@@ -7,8 +7,6 @@ After more than one disaster (`faults/disasters.py`), a loss must still be shown
 stay unharmed.  A run that breaks one of the other three promises is then only counted.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Oracles on the proxy, judged by what the application in `proxy/application.py` gets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.simulation.facts import ProxyAwaited, ProxyServed, Stored

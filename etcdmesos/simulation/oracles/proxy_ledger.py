@@ -1,7 +1,5 @@
 """The part of the ledger that tracks the proxy."""
 
-from __future__ import annotations
-
 from attrs import define, field
 
 from etcdmesos.simulation import facts as f

@@ -4,8 +4,6 @@ A scheduler's requests are checked against what it knew.  The changes that etcd 
 checked against etcd's own member list.
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections.abc import Iterator, Mapping

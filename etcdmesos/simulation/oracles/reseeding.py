@@ -3,8 +3,6 @@
 Decisions are checked against what the scheduler knew, and effects against what really runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum

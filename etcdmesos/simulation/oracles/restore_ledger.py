@@ -1,7 +1,5 @@
 """The parts of the ledger that track restores, backups and the change log."""
 
-from __future__ import annotations
-
 from attrs import define, field, frozen
 
 from etcdmesos.backups.manifest import Manifest, generation_in, origin_in, origin_of

@@ -1,7 +1,5 @@
 """Oracles on tasks, their updates, and offers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum

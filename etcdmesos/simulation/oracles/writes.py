@@ -1,7 +1,5 @@
 """Oracles on what a reseed reports as lost, on liveness, and on backups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.backups.manifest import origin_in

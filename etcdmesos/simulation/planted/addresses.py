@@ -1,7 +1,5 @@
 """This planted bug mishandles machines that return with new addresses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from etcdmesos.cluster.placement import places

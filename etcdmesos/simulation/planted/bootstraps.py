@@ -1,7 +1,5 @@
 """Planted bugs in bootstrapping a cluster, and in the failover between schedulers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Planted bugs in storing the change log, and in restoring from it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

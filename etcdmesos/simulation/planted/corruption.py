@@ -1,7 +1,5 @@
 """Planted bugs in detecting and replacing a corrupt member."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Planted bugs that destroy the last copy of the data, or give advice that does not work."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.membership import new_agents
 from etcdmesos.cluster.placement import disks
 from etcdmesos.cluster.queries import health

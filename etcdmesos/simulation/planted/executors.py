@@ -1,7 +1,5 @@
 """Planted bugs in the executor's controller."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.executor.commands import Prepare, SendUpdate, StartEtcd

@@ -1,7 +1,5 @@
 """These planted bugs misjudge members that are stuck or slow, or only seem so."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """These planted bugs disrupt a large or busy cluster that has no fault."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.corruption import schedule

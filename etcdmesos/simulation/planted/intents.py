@@ -1,9 +1,6 @@
 """Planted bugs that act too early, reuse names or epochs, or never make progress."""
 
-from __future__ import annotations
-
 import math
-from typing import TypeVar
 
 from attrs import evolve
 
@@ -28,7 +25,6 @@ from etcdmesos.simulation.planted.registry import (
 from etcdmesos.statemachine.definition import RECONCILE, Definition
 from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
 
-T = TypeVar("T", Member, Launch)
 FIXED_CLUSTER_TOKEN = "etcd"  # noqa: S105 (not a secret)
 
 
@@ -95,7 +91,7 @@ def reuses_a_task_id() -> Cores:
     return with_changed_result("plan_bootstrap", falsify)
 
 
-def _with_task_ids(owner: T, new_ids: dict[str, str]) -> T:
+def _with_task_ids[T: (Member, Launch)](owner: T, new_ids: dict[str, str]) -> T:
     """Rename the tasks of a member or launch, and their executors.  `new_ids` maps old to new."""
     tasks = (
         evolve(task, id=new_ids[task.id], executor_id=new_ids[task.id]) for task in owner.tasks

@@ -1,7 +1,5 @@
 """Planted bugs that discard the newest copy of the data, or block its recovery."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

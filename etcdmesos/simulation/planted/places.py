@@ -1,7 +1,5 @@
 """Planted bugs in offers, placement, maintenance and rollouts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

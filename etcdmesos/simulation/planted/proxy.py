@@ -1,7 +1,5 @@
 """These planted bugs are in the proxy's locator."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

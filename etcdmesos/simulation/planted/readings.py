@@ -1,7 +1,5 @@
 """Planted bugs that misinterpret task states, status updates or health probes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve, frozen

@@ -1,7 +1,5 @@
 """These planted bugs overlook a copy of the data after the record is lost."""
 
-from __future__ import annotations
-
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.lost_record import choice
 from etcdmesos.cluster.queries import copies, new_cluster

@@ -5,12 +5,10 @@ output of its step.  The product has no flags for bugs.  The controller's own in
 disabled, because the aim is to prove that the oracles find the bug.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve, frozen
 
@@ -25,8 +23,6 @@ from etcdmesos.simulation.options import Cores, real_cores
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Command, Event, Step
 
-C = TypeVar("C", bound=Command)
-X = TypeVar("X", Context, ExecutorDraft)
 Action = Callable[[Context], Context]
 Condition = Callable[[Context], bool]
 ExecutorAction = Callable[[ExecutorDraft], ExecutorDraft]
@@ -114,13 +110,17 @@ def with_unchanged_history(action: str, field: str) -> Cores:
     return with_changed_result(action, falsify)
 
 
-def change_commands(context: X, kind: type[C], change: Callable[[C], C | None]) -> X:
+def change_commands[X: (Context, ExecutorDraft), C: Command](
+    context: X, kind: type[C], change: Callable[[C], C | None]
+) -> X:
     """Apply `change` to each of the step's commands of this kind.  None drops the command."""
     commands = (change(c) if isinstance(c, kind) else c for c in context.commands)
     return evolve(context, commands=tuple(filter(None, commands)))
 
 
-def with_changed_commands(action: str, kind: type[C], change: Callable[[C], C | None]) -> Cores:
+def with_changed_commands[C: Command](
+    action: str, kind: type[C], change: Callable[[C], C | None]
+) -> Cores:
     """Return the real controllers, with `change_commands` applied to the result of `action`."""
     return with_changed_result(action, lambda _, result: change_commands(result, kind, change))
 

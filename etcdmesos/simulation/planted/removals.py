@@ -1,7 +1,5 @@
 """Planted bugs in removing members and their persistent volumes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 
 from attrs import evolve

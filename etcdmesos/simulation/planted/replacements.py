@@ -1,7 +1,5 @@
 """Planted bugs in adding replacement members, and in handling the members that they replace."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import evolve

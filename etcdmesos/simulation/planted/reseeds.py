@@ -1,7 +1,5 @@
 """Planted bugs in reseeding: when it starts, which voters count, and how it proceeds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 

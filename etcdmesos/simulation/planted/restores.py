@@ -1,7 +1,5 @@
 """Planted bugs in restoring a cluster, and in taking and deleting backups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -138,7 +136,7 @@ def restores_what_nobody_read_back() -> Cores:
             return ACTIONS["plan_restore"](context)
         try:
             manifest = known_backup(model, restore.source)
-        except (NoSuchBackup, DamagedBackup):
+        except NoSuchBackup, DamagedBackup:
             return ACTIONS["plan_restore"](context)
         assert manifest is not None
         return accept_backup(context, restore, point_of(manifest))

@@ -1,7 +1,5 @@
 """Planted bugs that ignore data which turns up again."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.queries import own_data
 from etcdmesos.cluster.restore import stages
 from etcdmesos.cluster.safety import acts, leftovers

@@ -1,7 +1,5 @@
 """Planted bugs that skip or misread the list of backups on the target."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.acts import Granted, UseOriginFlag
 from etcdmesos.cluster.state import target_notes

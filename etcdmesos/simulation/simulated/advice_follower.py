@@ -5,13 +5,11 @@ Apart from the scheduler's texts, it knows only what a person could look up: whi
 a disk has data.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from attrs import evolve
 
@@ -42,7 +40,7 @@ _LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources", "stop the 
 """The operator prefers these steps, and never waits before taking them."""
 _ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
 
-_Action: TypeAlias = "Callable[[], object] | None"
+type _Action = Callable[[], object] | None
 """Takes a step.  None means that the step is already taken, or does not apply."""
 
 

@@ -1,7 +1,5 @@
 """Finds the commands and flags in what an operator reads: `status`, `explain` and refusals."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

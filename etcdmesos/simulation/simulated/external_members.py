@@ -4,8 +4,6 @@ Each has its own machine, with a supervisor that restarts it after every exit.  
 controls them.
 """
 
-from __future__ import annotations
-
 import shlex
 from random import Random
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Agents with MOUNT disks.  The first disk of each has the data of an unrelated framework."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.state.commands import DestroyVolumes, Launch, Teardown

@@ -1,7 +1,5 @@
 """The users in a simulation: a client that writes to etcd, the operator, and another framework."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any

@@ -3,8 +3,6 @@
 No advice makes a reseed more likely, because another row would then advise the opposite.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -4,8 +4,6 @@ A client always finds a member if it can reach one, so it measures the cluster's
 not that of a connection.  It does not depend on the scheduler's idea of health.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from etcdmesos.adapters.etcd.gateway import GatewayError

@@ -1,7 +1,5 @@
 """Lists what a row's result depends on, although the configuration does not ensure it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from etcdmesos.cluster.state.cluster_config import reseed_timeout

@@ -1,7 +1,5 @@
 """Runs one failure in one world, and measures what clients got and what the disks hold."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

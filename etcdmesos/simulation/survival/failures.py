@@ -1,7 +1,5 @@
 """The failures in the report.  Each hits a healthy cluster."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Runs each failure with several seeds, and keeps the worst of each figure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from attrs import evolve, frozen

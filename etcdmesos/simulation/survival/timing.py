@@ -1,7 +1,5 @@
 """Derives from the settings how long a failure must last to do its worst."""
 
-from __future__ import annotations
-
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.queries.health import FRESH_INTERVALS

@@ -1,7 +1,5 @@
 """The cases of the fault sweep, and how one is run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 

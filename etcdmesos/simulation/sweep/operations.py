@@ -1,7 +1,5 @@
 """The operations that the sweep interrupts: their options, how they start, and when they finish."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 

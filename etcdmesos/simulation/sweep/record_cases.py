@@ -4,8 +4,6 @@ After a reseed or restore, the record is replaced by an earlier version, or dele
 the old members' machines return, as they would with ZooKeeper's old majority.
 """
 
-from __future__ import annotations
-
 import itertools
 import traceback
 from collections.abc import Callable, Iterator, Mapping
@@ -173,7 +171,7 @@ def _report_exceptions(scenario: Callable[[], None]) -> None:
     """Call `scenario`, and turn an exception into a Violation, so that the sweep continues."""
     try:
         scenario()
-    except (Violation, Runaway, ImpossibleWorld):
+    except Violation, Runaway, ImpossibleWorld:
         raise
     except Exception as error:
         raise Violation(Invariant.CORE, "nothing_raises", traceback.format_exc(-3)) from error

@@ -11,8 +11,6 @@ acknowledged before the record was replaced, and that the new cluster did not ha
 missing with an intact record, too.  What the old data acknowledges afterwards is not excused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from attrs import frozen

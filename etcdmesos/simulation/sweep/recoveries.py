@@ -4,8 +4,6 @@ Each one ends with a new cluster that has acknowledged writes.  Machines that it
 cut off are still away then.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 
 from attrs import frozen

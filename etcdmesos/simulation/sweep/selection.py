@@ -1,7 +1,5 @@
 """Finds and runs the cases of both sweeps by the names that `-operation` and `-case` take."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from etcdmesos.simulation.options import Cores

@@ -1,7 +1,5 @@
 """The Prometheus rules in docs/alerts.yaml."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import yaml

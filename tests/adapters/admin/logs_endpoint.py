@@ -1,7 +1,5 @@
 """Serves /v1/logs for a member whose agent is a stand-in."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, contextmanager
 

@@ -1,7 +1,5 @@
 """Scheduler models for tests of /metrics, and a parser of the samples that they export."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """Sample events for tests of the event log."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from etcdmesos.adapters.admin.event_log import EventLog

@@ -3,8 +3,6 @@
 `tests/cluster/test_report.py` tests the content of its reports.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import threading

@@ -1,7 +1,5 @@
 """The Prometheus rules and Grafana dashboard in docs/ match the exported metrics."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How the event log behind GET /events merges repeated events and evicts old ones."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.admin.event_log import (
     KEPT,
     LOG_AGAIN_SECONDS,

@@ -1,7 +1,5 @@
 """Events are stored across scheduler restarts, within a size limit."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reading members' logs through the admin port, and who may do so."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.adapters.http.client import Limits, request

@@ -1,7 +1,5 @@
 """The load measurements for the dashboard's graphs, derived from members' /metrics."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

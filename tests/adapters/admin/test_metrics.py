@@ -1,7 +1,5 @@
 """Prometheus' own parser accepts /metrics, and the metric names are stable."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.adapters.admin.event_log import KEPT, EventLog

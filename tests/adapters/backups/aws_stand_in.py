@@ -3,8 +3,6 @@
 Like MinIO, it keeps listing a folder whose files were all deleted.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Builds the manifest of a snapshot that a test uploads."""
 
-from __future__ import annotations
-
 import hashlib
 
 from etcdmesos.backups.manifest import Manifest, origin_of

@@ -5,8 +5,6 @@ truncate or run out of space.  The WebHDFS server only imitates Hadoop's protoco
 RemoteException).
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket
@@ -121,7 +119,7 @@ class Handler(BaseHTTPRequestHandler):
         try:
             length = int(self.headers["Content-Length"])
             stored = self.store(length, faults if faulty else Faults())
-        except (DropConnection, ConnectionError):
+        except DropConnection, ConnectionError:
             self.close_connection = True
             return
         if stored:

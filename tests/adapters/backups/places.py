@@ -1,7 +1,5 @@
 """Sets up each kind of backup target with a real server or folder, for tests of all kinds."""
 
-from __future__ import annotations
-
 import hashlib
 import uuid
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Clusters that write one repository with the real adapters, and remember what they held."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 from pathlib import Path

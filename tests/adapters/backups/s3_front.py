@@ -4,8 +4,6 @@ The imitations follow descriptions of those servers, which were not available fo
 requests are forwarded unchanged, so the backend checks their signatures.
 """
 
-from __future__ import annotations
-
 import http.client
 import re
 import time

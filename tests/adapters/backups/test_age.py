@@ -1,7 +1,5 @@
 """Streaming encryption and decryption in the age format."""
 
-from __future__ import annotations
-
 import threading
 import tracemalloc
 from collections.abc import Iterator

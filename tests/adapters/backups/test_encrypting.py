@@ -1,7 +1,5 @@
 """Encrypted backups from an executor's upload to its download, at every kind of target."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """file:// targets on shared folders, also with members and scheduler as different users."""
 
-from __future__ import annotations
-
 import errno
 import os
 import pwd

@@ -3,8 +3,6 @@
 The servers are stand-ins that follow Hadoop's source and documentation.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 `localhost.pem` is a certificate with its key.  Only tests trust it, so it is not a secret.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import select

@@ -1,7 +1,5 @@
 """BackupPort runs the core's commands against a target that may fail."""
 
-from __future__ import annotations
-
 import hashlib
 import queue
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The expected results come from the clusters' data and from the remaining files. 
 set HYPOTHESIS_PROFILE=explore.
 """
 
-from __future__ import annotations
-
 import shutil
 import sys
 import tempfile

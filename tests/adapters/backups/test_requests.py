@@ -1,7 +1,5 @@
 """The request path of S3, HTTP and HDFS: retries, reused connections and complete listings."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import json

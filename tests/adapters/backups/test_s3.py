@@ -1,7 +1,5 @@
 """S3 in production setups: other servers, buckets with special rules, and busy stores."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The S3 target retries, renews credentials and finds endpoints as botocore's clients do."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Buckets in another region than the configured one, and buckets with versioning."""
 
-from __future__ import annotations
-
 import time
 import uuid
 

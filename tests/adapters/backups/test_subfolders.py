@@ -1,7 +1,5 @@
 """Subfolders at every kind of target, which hold the change log's segments."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

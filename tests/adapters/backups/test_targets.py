@@ -1,7 +1,5 @@
 """The backup repository on every kind of target, and how each target reports failures."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

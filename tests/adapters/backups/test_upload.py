@@ -1,7 +1,5 @@
 """Streaming a real etcd's snapshots to every kind of target, including targets that fail."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """A gRPC server, built on h2, that answers one call with a stream and may break it off."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable, Mapping
 

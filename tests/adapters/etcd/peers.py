@@ -1,7 +1,5 @@
 """Helpers for adapter tests: a minimal client for etcd's JSON gateway, and fake TCP servers."""
 
-from __future__ import annotations
-
 import json
 import select
 import socket

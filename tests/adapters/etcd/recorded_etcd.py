@@ -3,8 +3,6 @@
 Revisions come from a watch, and keys and hashes from etcd's own responses.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

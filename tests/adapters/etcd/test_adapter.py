@@ -1,7 +1,5 @@
 """The etcd adapter's results, timing and cleanup, against real etcd of both versions."""
 
-from __future__ import annotations
-
 import gc
 import queue
 import signal

@@ -1,7 +1,5 @@
 """The library's client survives member failures and token expiry, against real etcd."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

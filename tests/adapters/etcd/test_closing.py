@@ -1,7 +1,5 @@
 """The closing alarm on real etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The JSON gateway client, against real etcd of both versions and servers that are not etcd."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Compacting and defragmenting a real etcd, and probing it in the meantime."""
 
-from __future__ import annotations
-
 import queue
 import socket
 from collections.abc import Callable, Iterator

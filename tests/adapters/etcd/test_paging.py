@@ -1,7 +1,5 @@
 """Pages cover every key once, stay small, and need few rounds of requests."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_left
 from itertools import product

@@ -1,7 +1,5 @@
 """Probes of a real etcd that is slow, but alive."""
 
-from __future__ import annotations
-
 import queue
 import signal
 import socket

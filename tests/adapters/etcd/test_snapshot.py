@@ -1,7 +1,5 @@
 """Live snapshots over gRPC, from real etcd and from servers that break off or send bad data."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json
@@ -40,7 +38,7 @@ def snapshot_messages(blobs: Iterable[bytes], digest: bytes = DIGEST) -> list[by
     """Return the messages that etcd would send for a database in these pieces."""
     pieces = list(blobs)
     remaining = [sum(map(len, pieces[n + 1 :])) for n in range(len(pieces))]
-    return [*map(snapshot_message, pieces, remaining), snapshot_message(digest)]
+    return [*map(snapshot_message, pieces, remaining, strict=False), snapshot_message(digest)]
 
 
 def split_database(size: int) -> list[bytes]:

@@ -1,7 +1,5 @@
 """A probe's error says if the scheduler itself did not run while it waited for the answer."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

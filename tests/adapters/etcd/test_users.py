@@ -3,8 +3,6 @@
 A member that denies access must not look like a member that is down.
 """
 
-from __future__ import annotations
-
 import json
 import queue
 import signal

@@ -1,7 +1,5 @@
 """The watch on real etcds with TLS and users, compared with what their databases hold."""
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The watch against streams that a healthy etcd does not send."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import closing

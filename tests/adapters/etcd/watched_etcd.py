@@ -1,7 +1,5 @@
 """Runs a real etcd member with TLS, and opens watches on it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path

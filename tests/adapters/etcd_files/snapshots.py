@@ -1,7 +1,5 @@
 """A snapshot of a real etcd, revisions to add to it, and a check of the restored etcd."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A snapshot's file shows what etcd itself would, whatever was written, deleted and compacted."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

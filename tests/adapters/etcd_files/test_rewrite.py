@@ -1,7 +1,5 @@
 """Rewriting a snapshot: its errors, its output file, its leases and its use of memory."""
 
-from __future__ import annotations
-
 import hashlib
 import subprocess
 import sys

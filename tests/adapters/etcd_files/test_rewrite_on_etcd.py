@@ -1,7 +1,5 @@
 """etcd cannot tell a rewritten snapshot from one that it wrote itself at that revision."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import tempfile

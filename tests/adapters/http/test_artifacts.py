@@ -1,7 +1,5 @@
 """The artifact server always serves the content that matches the hash in the URI."""
 
-from __future__ import annotations
-
 import hashlib
 import http.client
 import os

@@ -1,7 +1,5 @@
 """The server keeps working despite idle TLS clients and a lack of file descriptors."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

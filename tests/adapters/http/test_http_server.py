@@ -1,7 +1,5 @@
 """The HTTP server for ASGI applications, tested with real sockets."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

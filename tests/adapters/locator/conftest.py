@@ -1,7 +1,5 @@
 """The fixture that closes a test's stub servers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Stubs of a Mesos master and of schedulers, whose responses describe real etcd clusters."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

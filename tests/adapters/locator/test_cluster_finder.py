@@ -1,7 +1,5 @@
 """Tests of ClusterFinder with real etcd: which servers it queries, and how often."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import closing

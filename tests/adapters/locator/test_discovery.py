@@ -1,7 +1,5 @@
 """Tests of the library's `discover`, `connect` and `watch`, with real etcd and ZooKeeper."""
 
-from __future__ import annotations
-
 import json
 import queue
 import threading

@@ -1,12 +1,9 @@
 """Fixtures for a scripted master, scheduler adapters, and the events that they post."""
 
-from __future__ import annotations
-
 import queue
 import threading
 import time
 from collections.abc import Iterator
-from typing import TypeVar
 
 import pytest
 
@@ -19,8 +16,6 @@ from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import Event, Subscribed
 from tests.adapters.mesos.scripted_master import ScriptedMaster
 from tests.support.waiting import TimedOut
-
-E = TypeVar("E", bound=Event)
 
 FRAMEWORK = FrameworkDescription(
     name="etcd-demo", user="root", failover_timeout_seconds=3600.0, webui_url="http://127.0.0.1:1"
@@ -38,7 +33,7 @@ class Posted:
         self.all.append(event)
         self._queue.put(event)
 
-    def next(self, kind: type[E], seconds: float = 60.0) -> E:
+    def next[E: Event](self, kind: type[E], seconds: float = 60.0) -> E:
         """Wait for the next event, assert that it is a `kind`, and return it."""
         try:
             event = self._queue.get(timeout=seconds)

@@ -1,14 +1,9 @@
 """Collects the events that an executor's or a proxy's adapter posts."""
 
-from __future__ import annotations
-
 import queue
-from typing import TypeVar
 
 from etcdmesos.executor import events as ev
 from etcdmesos.statemachine.step import Event
-
-E = TypeVar("E", bound=Event)
 
 
 class Posted:
@@ -20,7 +15,7 @@ class Posted:
     def __call__(self, event: Event, /) -> None:
         self.queue.put(event)
 
-    def next(self, kind: type[E], seconds: float = 60.0) -> E:
+    def next[E: Event](self, kind: type[E], seconds: float = 60.0) -> E:
         event = self.queue.get(timeout=seconds)
         assert isinstance(event, kind), event
         return event

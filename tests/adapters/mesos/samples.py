@@ -1,7 +1,5 @@
 """A sample task, and the folder of captures from a real Mesos."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from etcdmesos.mesos.resources import Resource

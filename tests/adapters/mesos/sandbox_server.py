@@ -1,7 +1,5 @@
 """A stub master and agent that serve sandbox files."""
 
-from __future__ import annotations
-
 import json
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -3,8 +3,6 @@
 It parses and records the requests.  The test's script writes every byte of the response.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select
@@ -78,7 +76,7 @@ class Peer:
         try:
             # The client sends nothing after its request, so only the end can be read.
             return bool(select.select([self._connection], [], [], 0)[0])
-        except (OSError, ValueError):  # its script has ended, and closed this side too
+        except OSError, ValueError:  # its script has ended, and closed this side too
             return True
 
     def hold(self) -> None:

@@ -1,12 +1,9 @@
 """Tests of how a real master's ACLs affect the scheduler's calls and reads."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from attrs import evolve
@@ -29,8 +26,6 @@ from tests.adapters.mesos.conftest import FRAMEWORK, Posted, SchedulerFactory
 from tests.adapters.mesos.samples import TASK
 from tests.local_mesos.embedded.scheduler import post_json
 from tests.support.real_mesos import mesos, needed
-
-E = TypeVar("E", bound=Event)
 
 pytestmark = [pytest.mark.real, needed]
 
@@ -143,7 +138,7 @@ def test_hidden_reservations_may_be_ours_only_if_our_role_is_hidden(
         assert reader.state(FRAMEWORK.name, ROLE).may_hide_volumes == may_hide_volumes
 
 
-def next_event_of_type(posted: Posted, kind: type[E]) -> E:
+def next_event_of_type[E: Event](posted: Posted, kind: type[E]) -> E:
     """Return the next event of type `kind`, and skip all others."""
     while not isinstance(event := posted.next(Event), kind):
         pass

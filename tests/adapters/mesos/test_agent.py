@@ -1,7 +1,5 @@
 """Tests of the executor's adapter for the Mesos agent, against a scripted agent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import subprocess

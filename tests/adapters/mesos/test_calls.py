@@ -1,7 +1,5 @@
 """Every call is sent in Mesos' format, and its outcome is done, failed or unknown."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from typing import Any

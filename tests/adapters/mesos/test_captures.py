@@ -1,7 +1,5 @@
 """Streams captured from a real master are decoded into the right events."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

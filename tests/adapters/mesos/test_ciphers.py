@@ -1,7 +1,5 @@
 """All TLS clients in this project can connect to Mesos with its default ciphers."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import time

@@ -1,7 +1,5 @@
 """Events in the master's stream are translated, and no input crashes the process."""
 
-from __future__ import annotations
-
 import base64
 import json
 import logging

@@ -1,7 +1,5 @@
 """Tests of master addresses and of the framework's description."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.adapters.mesos.framework import FrameworkDescription

@@ -1,7 +1,5 @@
 """A subscription lives as long as its heartbeats come."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.cluster.state.commands import Revive, Subscribe

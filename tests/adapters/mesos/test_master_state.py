@@ -1,7 +1,5 @@
 """ReadMasterState ends in the state of the leading master, or in a failure that says why."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

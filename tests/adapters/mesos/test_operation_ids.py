@@ -1,7 +1,5 @@
 """RESERVE and CREATE get IDs only if an ID would not make the master drop them."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The event stream may come in any pieces, and large events cost linear work."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import select

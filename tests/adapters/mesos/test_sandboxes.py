@@ -1,7 +1,5 @@
 """Tests of reading sandbox files from agents that serve them, deny access or are disconnected."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests of the adapter's side effects: threads, signals, logs, secrets and TEARDOWN."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -1,7 +1,5 @@
 """Each Subscribe makes one attempt, which results in one event with a clear reason."""
 
-from __future__ import annotations
-
 import json
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the scheduler's port for the change log, and extends snapshots as an executor does."""
 
-from __future__ import annotations
-
 import hashlib
 import queue
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Runs the scheduler's restore port with a real HTTP relay, and downloads as an executor does."""
 
-from __future__ import annotations
-
 import hashlib
 import queue
 from collections.abc import Callable, Iterator

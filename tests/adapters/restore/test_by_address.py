@@ -1,7 +1,5 @@
 """Restoring any cluster's backup by its URL alone, from every kind of remote target."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The change log is read from memory or the target, relayed, and applied to a snapshot."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 `backups/test_targets.py` checks this for every kind of target.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

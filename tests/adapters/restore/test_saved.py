@@ -1,7 +1,5 @@
 """Restoring files that an operator saved on the scheduler's host, with both etcd versions."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

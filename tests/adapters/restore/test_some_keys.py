@@ -1,7 +1,5 @@
 """Restoring selected keys into a running etcd, without losing concurrent writes."""
 
-from __future__ import annotations
-
 import math
 import threading
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Alarms and guessed TTLs in the snapshot that a member gets, also from the next scheduler."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

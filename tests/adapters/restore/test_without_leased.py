@@ -1,7 +1,5 @@
 """A restore without leased keys: what a member gets, also from the next scheduler."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

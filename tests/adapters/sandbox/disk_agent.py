@@ -1,7 +1,5 @@
 """A scripted Mesos agent, and the flags with which it enforces disk limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.executor.scripted_agent import ScriptedAgent

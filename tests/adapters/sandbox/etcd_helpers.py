@@ -1,7 +1,5 @@
 """Starts, fills and inspects a real etcd for the tests of the sandbox."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from pathlib import Path

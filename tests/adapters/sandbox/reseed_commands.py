@@ -1,7 +1,5 @@
 """The commands with which an executor reseeds from the member m0."""
 
-from __future__ import annotations
-
 from etcdmesos.executor import events as ev
 from etcdmesos.executor.commands import PutBack, RestoreSeed, RunCopy
 from etcdmesos.protocol.orders import Tool

@@ -1,7 +1,5 @@
 """A reseed with every optional step fits on the disk of a member with a full log and database."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import closing
 

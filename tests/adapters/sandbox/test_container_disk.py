@@ -1,7 +1,5 @@
 """If the agent enforces disk limits, retained files are deleted to free space, snapshots first."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

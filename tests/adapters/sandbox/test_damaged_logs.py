@@ -1,7 +1,5 @@
 """The check of a write-ahead log accepts every generated tail on which a real etcd starts."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import struct

@@ -1,7 +1,5 @@
 """Tests of preparing, running and probing a real etcd, and of the executor's record."""
 
-from __future__ import annotations
-
 import os
 import resource
 import signal

@@ -1,7 +1,5 @@
 """Tests of finding the end of a write-ahead log, in cases that a real etcd rarely produces."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.adapters.sandbox import wal

@@ -1,7 +1,5 @@
 """The snapshot of a copy has the entries above the stored commit index, with real etcds."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Tests of which member certificates an executor accepts, and which it refuses."""
 
-from __future__ import annotations
-
 import os
 import queue
 import ssl

@@ -1,7 +1,5 @@
 """A member's data moves from the sandbox of its previous task into that of the next one."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

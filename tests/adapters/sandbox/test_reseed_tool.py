@@ -1,7 +1,5 @@
 """Tests of fetching the restore tool from the scheduler, which may be failing over meanwhile."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tests of a reseed's steps in the sandbox, with each version of real etcd."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Writes etcd's write-ahead log from single records."""
 
-from __future__ import annotations
-
 from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.adapters.sandbox import wal
 

@@ -1,7 +1,5 @@
 """The storage backends on which the record store contract is tested."""
 
-from __future__ import annotations
-
 import itertools
 import uuid
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Adapts the simulation's record store to the contract tests of the real stores."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The notes that outlive the record of a cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 

@@ -1,7 +1,5 @@
 """Tests of the record store's behaviour and failures that are specific to files."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Tests of the history store, in files and in a real ZooKeeper."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Earlier sets of the programs that agents fetch are archived next to the current set."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests of the record store's behaviour and network failures on real ZooKeeper servers."""
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
@@ -441,7 +439,7 @@ def test_no_confirmed_save_is_lost_when_the_zookeeper_leader_is_killed(
                 try:
                     store.save(evolve(RECORD, epoch=epoch))
                     confirmed = epoch
-                except (SaveUnknown, StoreUnavailable):
+                except SaveUnknown, StoreUnavailable:
                     until(lambda: can_load(store), "the ensemble serves again")
                     stored = store.load()
                     assert stored is not None

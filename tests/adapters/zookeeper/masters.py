@@ -1,7 +1,5 @@
 """Registers Mesos masters in a real ZooKeeper, and runs a detector on them."""
 
-from __future__ import annotations
-
 import json
 import queue
 import uuid

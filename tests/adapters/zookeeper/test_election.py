@@ -1,7 +1,5 @@
 """Tests of the schedulers' leader election on real ZooKeeper servers."""
 
-from __future__ import annotations
-
 import queue
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Two embedded masters contend in ZooKeeper; the detector and the Mesos adapter follow."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import queue

@@ -1,7 +1,5 @@
 """Tests of restricting the ACLs of znodes that were created before the scheduler had a user."""
 
-from __future__ import annotations
-
 import queue
 import uuid
 from functools import partial

@@ -1,7 +1,5 @@
 """Tests of detecting the leading Mesos master from znodes in Mesos' format."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

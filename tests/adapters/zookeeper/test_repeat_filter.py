@@ -1,7 +1,5 @@
 """A message that a library repeats on every retry is logged only once."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Tests of the ZooKeeper session: recovery from client and server failures, and TLS."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import struct
@@ -89,7 +87,7 @@ def test_the_next_request_restarts_a_crashed_kazoo_thread(bad_server: OutOfOrder
 def request_fails(session: ZooKeeperSession, seconds: float = 0.2) -> bool:
     try:
         session.send_request(lambda client: client.exists_async("/"), seconds=seconds)
-    except (AnswerLost, NotConnected):
+    except AnswerLost, NotConnected:
         return True
     return False
 

@@ -1,7 +1,5 @@
 """zk:// URLs: what they mean, and that no error shows a password."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -5,8 +5,6 @@ numbers, as if restored by a tool that cannot raise them.  Its revision N arrive
 `unix_time_of(100 + N)`.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Iterator, Sequence

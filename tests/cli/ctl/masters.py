@@ -1,7 +1,5 @@
 """Builds a stub master's responses, and clusters' folders, for `etcd-mesos-ctl clusters`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs etcd-mesos-ctl as an operator does, against a scheduler core that a test drives."""
 
-from __future__ import annotations
-
 import os
 import pty
 import re

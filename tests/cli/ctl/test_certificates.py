@@ -1,7 +1,5 @@
 """The commands `ca` and `client-cert` of etcd-mesos-ctl, and validation of the CA's files."""
 
-from __future__ import annotations
-
 import os
 import re
 import ssl

@@ -1,7 +1,5 @@
 """The commands that read the change log at the target: fetch and verify with -at, list, changes."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

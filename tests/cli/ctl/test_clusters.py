@@ -1,7 +1,5 @@
 """`etcd-mesos-ctl clusters`: what it lists for folders and masters, also over HTTPS."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl -config, with the scheduler's file or its own."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """etcd-mesos-ctl against the admin interface of a real core."""
 
-from __future__ import annotations
-
 import re
 import socket
 import time

@@ -1,7 +1,5 @@
 """`etcd-mesos-ctl clusters -machine` succeeds only if every cluster has left the machine."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing, suppress
 

@@ -1,7 +1,5 @@
 """`etcd-mesos-ctl restore -prefix` in unusual setups."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import partial
 

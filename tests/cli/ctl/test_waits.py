@@ -1,7 +1,5 @@
 """How `-wait` derives an operation's outcome from successive statuses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@ The surviving executors follow `protocol/orders.py`, and their etcd responds acc
 state.  Messages may be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import define, evolve

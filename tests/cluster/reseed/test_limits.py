@@ -1,7 +1,5 @@
 """How long the stages of a reseed may take."""
 
-from __future__ import annotations
-
 from etcdmesos.cluster.state.reseed import ReseedStage
 from tests.cluster.stage import Stage
 

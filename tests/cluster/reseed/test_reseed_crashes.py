@@ -3,8 +3,6 @@
 No loss of messages lets a second cluster serve once the reseed is marked as proven.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """What a reseed does about members that return, and about those of a cluster that was replaced."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

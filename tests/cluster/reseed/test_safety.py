@@ -1,7 +1,5 @@
 """No seed may start while a second cluster could serve.  Checked against a brute-force oracle."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 

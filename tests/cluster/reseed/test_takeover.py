@@ -4,8 +4,6 @@ The scheduler fails to claim an epoch, and another one takes over and reseeds.  
 returns, it must not overwrite the new cluster's member with the old one.
 """
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.model import StoreLink

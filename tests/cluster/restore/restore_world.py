@@ -4,8 +4,6 @@ Executors follow `protocol/orders.py`, and etcd responds like a restored member.
 responses may be lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from attrs import define, evolve, field

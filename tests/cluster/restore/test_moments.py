@@ -1,7 +1,5 @@
 """The scheduler's responses and reports for point-in-time restores."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

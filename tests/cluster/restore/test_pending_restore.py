@@ -1,7 +1,5 @@
 """A restore reads its source before it stops running members, and may be dropped meanwhile."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

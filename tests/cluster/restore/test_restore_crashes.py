@@ -4,8 +4,6 @@ Under any failures, it either restores an intact, permitted backup or leaves the
 were.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import evolve

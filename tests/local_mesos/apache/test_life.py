@@ -1,7 +1,5 @@
 """Starting, breaking and stopping the masters, agents and executors of a real Apache Mesos."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Build variants of a valid API call that differ from it in one field."""
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

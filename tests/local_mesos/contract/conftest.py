@@ -1,7 +1,5 @@
 """A fixture that runs the same scenario on a real and an embedded Mesos, and compares them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

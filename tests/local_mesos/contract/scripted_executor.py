@@ -8,8 +8,6 @@ TINY_MODE selects a fault.  `silent` never subscribes, and `stubborn` ignores KI
 UUIDs of version 8.
 """
 
-from __future__ import annotations
-
 import json
 from uuid import NAMESPACE_OID, uuid5
 

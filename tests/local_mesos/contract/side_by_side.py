@@ -1,7 +1,5 @@
 """Run a real and an embedded Mesos side by side.  The real one defines the expected behaviour."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ The first two are reached through the real adapters and sockets, and run real ex
 The simulated one is reached through its port.  `test_stories.py` has the expected behaviour.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys
@@ -15,7 +13,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
@@ -49,8 +47,6 @@ from tests.local_mesos.contract.scripted_executor import ScriptedExecutor
 from tests.local_mesos.embedded.scheduler import TINY_EXECUTOR, control, post_json, request
 from tests.support.real_mesos import mesos
 from tests.support.waiting import TimedOut
-
-E = TypeVar("E", bound=Event)
 
 FRAMEWORK = "contract"
 FAILOVER_TIMEOUT = 60.0
@@ -163,7 +159,7 @@ class Session:
     def submit(self, command: Command) -> None:
         self._port.submit(command)
 
-    def wait_for_event(
+    def wait_for_event[E: Event](
         self,
         kind: type[E],
         predicate: Callable[[E], object] = lambda _: True,
@@ -188,7 +184,7 @@ class Session:
         """Return whether an event of type `kind` is in the buffer."""
         return any(isinstance(event, kind) for event in self._seen)
 
-    def assert_no_event(
+    def assert_no_event[E: Event](
         self, kind: type[E], predicate: Callable[[E], bool], seconds: float
     ) -> None:
         """Assert that no matching event is in the buffer or arrives within `seconds`."""

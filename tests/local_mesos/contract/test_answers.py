@@ -1,7 +1,5 @@
 """The embedded Mesos' HTTP endpoints and operator API respond as those of Apache Mesos do."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -1,7 +1,5 @@
 """The embedded agent handles unusual and invalid executor calls as a real agent does."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import itertools

@@ -1,7 +1,5 @@
 """Executors start and exit on the embedded Mesos as they do on Apache Mesos."""
 
-from __future__ import annotations
-
 import base64
 import json
 from pathlib import Path

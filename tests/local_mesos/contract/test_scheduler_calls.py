@@ -1,7 +1,5 @@
 """The embedded master handles unusual and invalid scheduler calls as a real master does."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """A scheduler sees the same behaviour from the real, the embedded and the simulated Mesos."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The embedded Mesos accepts and rejects the same unusual tasks as Apache Mesos."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

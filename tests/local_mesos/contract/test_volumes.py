@@ -1,7 +1,5 @@
 """Reservations and persistent volumes work alike on the real, embedded and simulated Mesos."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Fixtures that run an embedded Mesos for a whole module or for a single test."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Inspects the processes, sandboxes and logs of the embedded Mesos' executors."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A minimal scheduler for tests, which uses the raw HTTP API, and builders of its tasks."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Agents' attributes and fault domains: from the flags to offers, /state and /slaves."""
 
-from __future__ import annotations
-
 import http.client
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The control API breaks and heals the embedded Mesos."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """The requests that the embedded Mesos' caching fetcher sends, and the files that it writes."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import wait

@@ -1,7 +1,5 @@
 """The embedded Mesos' fetcher, its command tasks, and the cleanup when its process dies."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

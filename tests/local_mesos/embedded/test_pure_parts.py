@@ -1,7 +1,5 @@
 """Unit tests of the embedded Mesos' RecordIO, resources and status update streams."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

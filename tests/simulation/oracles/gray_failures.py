@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on gray failures."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.simulation import facts as f

@@ -1,7 +1,5 @@
 """Builders for the facts, records and commands in the traces of the oracles' tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

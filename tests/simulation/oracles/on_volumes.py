@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on persistent volumes."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.mesos.resources import Resource, as_reserved, as_volume

@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on drained agents and undone rollouts."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 

@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on external members."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage

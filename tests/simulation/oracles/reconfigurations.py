@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on membership changes."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c

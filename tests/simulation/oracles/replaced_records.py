@@ -1,7 +1,5 @@
 """Traces in which a fault has lost the record, or rolled it back."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.model import StoreLink

@@ -1,7 +1,5 @@
 """Passing and failing traces for the oracles on reseeds."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from attrs import evolve

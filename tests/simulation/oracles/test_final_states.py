@@ -1,7 +1,5 @@
 """Tests of the final states that the oracle `it_ends_well` accepts and rejects."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage

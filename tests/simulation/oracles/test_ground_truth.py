@@ -1,7 +1,5 @@
 """Tests of which lost writes the ground-truth oracles excuse."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """Tests of when the oracles on recoveries excuse a commit by the old cluster."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve
 

@@ -1,7 +1,5 @@
 """The oracles excuse only what was lost with the record, and only once."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.simulation import facts as f

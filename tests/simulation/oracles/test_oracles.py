@@ -1,7 +1,5 @@
 """Every oracle accepts a trace that keeps its invariant and refuses one that breaks it."""
 
-from __future__ import annotations
-
 import pytest
 from attrs import evolve, frozen
 

@@ -1,7 +1,5 @@
 """In these scenarios, machines return with new addresses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.simulation.faults.addresses import AddressesChanged

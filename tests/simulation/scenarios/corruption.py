@@ -3,8 +3,6 @@
 Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.backups.moment import Moment

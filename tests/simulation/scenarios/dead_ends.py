@@ -1,7 +1,5 @@
 """Helpers for tests in which the cluster must recover before the faults heal."""
 
-from __future__ import annotations
-
 from attrs import evolve
 
 from etcdmesos.cluster.status.why import why

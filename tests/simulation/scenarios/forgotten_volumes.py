@@ -1,7 +1,5 @@
 """Scenarios in which an agent forgets its volumes, and offers a neighbour's MOUNT disk as free."""
 
-from __future__ import annotations
-
 from etcdmesos.simulation.faults.dead_ends import VolumesForgotten
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import wait_for_startup

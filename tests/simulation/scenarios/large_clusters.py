@@ -1,7 +1,5 @@
 """In these scenarios, a cluster is large or busy, and has no fault."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.simulation.options import Cores

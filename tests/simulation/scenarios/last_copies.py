@@ -1,7 +1,5 @@
 """Scenarios in which the cluster is down, and only a few copies of its data are left."""
 
-from __future__ import annotations
-
 from etcdmesos.simulation.faults.dead_ends import (
     GC_DELAY_SECONDS,
     AgentsGetNewIds,

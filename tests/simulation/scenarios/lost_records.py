@@ -1,7 +1,5 @@
 """In these scenarios the record is lost while no quorum runs, and an operator rebuilds it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

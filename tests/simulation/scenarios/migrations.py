@@ -1,7 +1,5 @@
 """Scenarios with external members.  Each takes the step functions under test (`cores`)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.cluster.queries.members import external_members

@@ -1,7 +1,5 @@
 """In these scenarios the proxy cannot rely on the server at its scheduler's address."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.simulation.faults.proxy import (

@@ -7,8 +7,6 @@ Each scenario takes the step functions under test (`cores`), and returns its wor
 heal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -5,8 +5,6 @@ scenario takes the step functions under test (`cores`), and returns its world be
 heal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any

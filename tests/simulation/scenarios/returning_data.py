@@ -1,7 +1,5 @@
 """Scenarios in which data that was considered lost becomes available again."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.simulation.faults.majorities import hosts_with_executors

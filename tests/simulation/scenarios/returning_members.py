@@ -1,7 +1,5 @@
 """Two members with newer data return after the third has become a new cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.simulation.options import Cores

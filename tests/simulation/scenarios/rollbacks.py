@@ -1,7 +1,5 @@
 """Rollbacks of a cluster that clients write to until its members stop."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from etcdmesos.protocol import orders

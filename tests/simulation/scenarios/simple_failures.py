@@ -3,8 +3,6 @@
 Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
-from __future__ import annotations
-
 from etcdmesos.simulation.faults.schedulers import SchedulerReplaced, StoreAway
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World

@@ -1,7 +1,5 @@
 """In these scenarios, members answer but are stuck or slow, or only seem so."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -40,7 +40,7 @@ def with_other_type(context, value: Bell | None):
     return context.update(unsaved=value)
 
 
-def with_unknown_type(context, value: "NotImported"):  # noqa: F821 - as under TYPE_CHECKING
+def with_unknown_type(context, value: NotImported):  # noqa: F821 - as under TYPE_CHECKING
     return context.update(unsaved=value)
 
 

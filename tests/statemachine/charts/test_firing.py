@@ -1,7 +1,5 @@
 """Tests of the state and context that firing an event produces."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

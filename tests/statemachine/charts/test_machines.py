@@ -1,7 +1,5 @@
 """The charts of a reseed, a restore, and a member's life cycle."""
 
-from __future__ import annotations
-
 import threading
 from enum import Enum
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The shipped charts load, and their generated diagrams and tables match them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

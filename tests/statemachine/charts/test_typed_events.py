@@ -18,7 +18,7 @@ class Knock(Command): ...
 def action_declaring(kind):
     """Return an action whose event parameter is annotated with `kind`."""
 
-    def action(context: "NotImported", event: kind):  # noqa: F821 - as under TYPE_CHECKING
+    def action(context: NotImported, event: kind):  # noqa: F821 - as under TYPE_CHECKING
         return context.update(unsaved=event)
 
     return action

@@ -1,7 +1,5 @@
 """Exponential backoff and jitter stay within their bounds."""
 
-from __future__ import annotations
-
 import math
 
 from hypothesis import given

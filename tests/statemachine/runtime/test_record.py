@@ -214,7 +214,7 @@ class Mood(enum.Enum):
 
 
 class Seat(NamedTuple):
-    row: "int"
+    row: int
     sides: frozenset[Side]
 
 
@@ -225,7 +225,7 @@ class Table:
 
 @frozen
 class Party:
-    within: "tuple[Party, ...]" = ()
+    within: tuple[Party, ...] = ()
     _code: int = 0
 
 
@@ -419,7 +419,7 @@ def test_types_of_unsaved_or_custom_serialized_fields_are_not_checked():
 
     @frozen(kw_only=True)
     class Cached(Bell):
-        cache: "NotImported" = None  # noqa: F821 - as under TYPE_CHECKING
+        cache: NotImported = None  # noqa: F821 - as under TYPE_CHECKING
 
     class Pickled(Cached):
         on_record, custom_format = ("people", "cache"), True

@@ -3,8 +3,6 @@
 The loop is the real one.  The cores are a few lines each, and the stores are in memory.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time

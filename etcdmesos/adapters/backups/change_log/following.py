@@ -1,7 +1,5 @@
 """Carries out the follower's commands.  The watch and the target never wait for each other."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """The change log's port, with one thread for the watch on etcd and one for the target."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from etcdmesos.adapters.backups.change_log.following import ChangeRecorder, MemberWatch, StartWatch

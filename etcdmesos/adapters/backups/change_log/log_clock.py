@@ -1,7 +1,5 @@
 """The clock of the change log: Unix time that does not follow a brief step of the system clock."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The change log's files at a target: each backup has a folder with the segments that follow it."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

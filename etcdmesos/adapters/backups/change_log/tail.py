@@ -4,8 +4,6 @@ They stay after they are stored, so that a reseed needs neither the target nor a
 them.  When there are too many, the oldest are dropped, stored or not.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections import deque

@@ -4,8 +4,6 @@ To assume a role, botocore calls STS.  It opens the description of that service 
 by their paths, which fails inside an executable's zip archive.
 """
 
-from __future__ import annotations
-
 import functools
 import json
 import os

@@ -5,8 +5,6 @@ so that each attempt is signed again, or goes to the server that is active by th
 start with the argument `action`, such as "reading FILE".
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import itertools
@@ -16,7 +14,6 @@ import time
 import zlib
 from collections.abc import Callable, Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 from attrs import evolve
@@ -46,8 +43,6 @@ from etcdmesos.adapters.http.client import (
 )
 from etcdmesos.adapters.http.pool import Pool
 from etcdmesos.untrusted_text import printable
-
-T = TypeVar("T")
 
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 """The largest response that is read into memory, such as an index or a page of a listing."""
@@ -187,7 +182,7 @@ def write_limits(size: int) -> Limits:
 # Retries
 
 
-def with_retries(attempt: Callable[[Limits], T], limits: Limits = SHORT_LIMITS) -> T:
+def with_retries[T](attempt: Callable[[Limits], T], limits: Limits = SHORT_LIMITS) -> T:
     """Repeat `attempt` while it raises TargetBusy.  All attempts together stay within `limits`."""
     backoff = _Backoff(limits)
     while True:
@@ -247,7 +242,7 @@ class _Download:
         """The size and the CRC of the bytes delivered so far."""
         self._etag = ""
 
-    def blocks(self, get: Get, backoff: _Backoff) -> Generator[bytes, None, None]:
+    def blocks(self, get: Get, backoff: _Backoff) -> Generator[bytes]:
         """Yield the file's blocks.  Retries ask for a range if the server sent a strong ETag."""
         while True:
             # One byte is read again, because a range that starts at the end would be rejected.
@@ -298,7 +293,7 @@ class _Download:
 Query = Mapping[str, str]
 
 
-def all_pages(
+def all_pages[T](
     page: Callable[[Query], tuple[Sequence[T], Query | None]], query: Query, action: str
 ) -> tuple[T, ...]:
     """Return all entries of a paged listing.  Raises TargetFailed if the pages repeat or never end.

@@ -7,8 +7,6 @@ a preference: a failed DataNode is tried again if no other can serve the request
 A redirect has the DataNode's host name, but a NameNode matches exclusions only by IP address.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import time
@@ -106,7 +104,7 @@ def _ipv4_addresses(host: str) -> set[str]:
     """Resolve `host` if possible.  A NameNode would split an IPv6 address into host and port."""
     try:
         return {info[-1][0] for info in addresses(host, 0) if info[0] == socket.AF_INET}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
 
 

@@ -1,7 +1,5 @@
 """The file:// target: a folder that the scheduler and all agents see at the same path."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import os

@@ -10,8 +10,6 @@ drop the other's newest names.  So each adds the names that it wrote recently ag
 themselves are listed in `folders.index.json`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

@@ -4,8 +4,6 @@ Only the error's code and message are shown, because S3 repeats signatures in th
 executor uses this module, so it imports only the standard library.
 """
 
-from __future__ import annotations
-
 import json
 
 MAX_MESSAGE_CHARS = 300
@@ -42,7 +40,7 @@ def s3_error(body: bytes) -> str:
 
     try:
         root = ElementTree.fromstring(body.strip())  # noqa: S314 - from the server that has our backups
-    except (ElementTree.ParseError, ValueError):
+    except ElementTree.ParseError, ValueError:
         return ""
     if root.tag.rpartition("}")[2] != "Error":
         return ""
@@ -54,7 +52,7 @@ def webhdfs_error(body: bytes) -> str:
     try:
         remote_error = json.loads(body)["RemoteException"]
         return _format_error(str(remote_error["exception"]), str(remote_error.get("message", "")))
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return ""
 
 

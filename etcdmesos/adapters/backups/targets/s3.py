@@ -13,8 +13,6 @@ Subfolders of `CLUSTER/` are in `CLUSTER.logs/`, because earlier versions list e
 with `CLUSTER/`.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import copy

@@ -9,8 +9,6 @@ the files in all of them.  If the files do not fit on one page, the group is spl
 character.  This relies neither on the order of a listing nor on `start-after`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 

@@ -4,8 +4,6 @@ Only the region's name is taken from a response.  Requests carry backups and ses
 never go to a host that a response names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

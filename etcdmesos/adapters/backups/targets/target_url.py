@@ -1,7 +1,5 @@
 """Builds a target from -backup-url and the credentials file, without connecting to it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path

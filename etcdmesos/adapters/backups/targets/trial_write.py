@@ -1,7 +1,5 @@
 """Tests that a target stores a file, without disturbing a scheduler that uses the target."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

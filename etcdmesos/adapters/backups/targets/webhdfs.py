@@ -8,8 +8,6 @@ If there are several NameNodes, they are tried in turn until the active one resp
 Authentication is simple (a user name) or by delegation token.  Kerberos is not supported.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json
@@ -144,7 +142,7 @@ class WebHdfsTarget:
         if self._root._supports_paging:
             try:
                 return all_pages(self._list_page, {"op": "LISTSTATUS_BATCH"}, _LISTING)
-            except (TargetBusy, NoNameNode):
+            except TargetBusy, NoNameNode:
                 raise
             except TargetFailed:
                 pass  # servers and gateways reject an unknown operation in different ways

@@ -5,8 +5,6 @@ are built at import time by the installed protobuf.  They have their own descrip
 application may define the same names, for example through another etcd client.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING, Any
 

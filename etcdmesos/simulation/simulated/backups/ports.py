@@ -4,8 +4,6 @@ The real adapters' code does the work, one command at a time.  A command takes s
 acts at a single instant, so a process that dies has done all of it or nothing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -157,7 +155,7 @@ class _TargetPort:
             if self._storage.stalled:
                 raise TargetFailed("does not answer")
             event = self._execute(command)
-        except (Violation, ImpossibleWorld):
+        except Violation, ImpossibleWorld:
             raise
         except EtcdMesosError as error:
             self._process.world.observer.log.note_disturbance()

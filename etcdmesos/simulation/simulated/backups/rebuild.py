@@ -1,7 +1,5 @@
 """Builds a point-in-time snapshot: the simulated counterpart of `adapters.backups.rebuild`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import evolve

@@ -1,7 +1,5 @@
 """The change log's folders at the simulated target, and what they really hold."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 
@@ -87,5 +85,5 @@ def _try_decode(file: str, content: bytes) -> Segment | None:
     try:
         cluster_id = json.loads(content.partition(b"\n")[0])["cluster_id"]
         return decode(content, cluster_id, extent) if extent is not None else None
-    except (BadSegment, ValueError):
+    except BadSegment, ValueError:
         return None

@@ -4,8 +4,6 @@ A backup is committed once its manifest is written.  A `StorageWatcher` is notif
 manifest that is written and every backup that is removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import time

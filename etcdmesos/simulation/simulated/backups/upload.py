@@ -3,8 +3,6 @@
 A snapshot is taken at one instant, but its transfer takes seconds, during which faults can occur.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ It sees only what that member has applied, a little later.  It breaks with the n
 member's process, and it cannot begin below the member's compaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ The order follows NewServer in etcd 3.4.9's source.  If the data directory has a
 the `--initial-cluster` flags are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from etcdmesos.simulation.engine.network import address_of

@@ -1,7 +1,5 @@
 """The size of a large database, and the time that work on it takes."""
 
-from __future__ import annotations
-
 from attrs import frozen
 
 HASHED_KEYS_PER_SECOND = 1e6

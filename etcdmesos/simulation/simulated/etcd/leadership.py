@@ -5,8 +5,6 @@ leaks from an old term into a new one.  At most one append is in progress to eac
 are lost only when a link goes down, and they are sent again when it reconnects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

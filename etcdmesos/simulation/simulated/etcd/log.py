@@ -4,8 +4,6 @@ The same class models the log in memory and the log on disk, which is an older s
 module does not interpret entries.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Members and their IDs, membership changes, and etcd's error responses."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any

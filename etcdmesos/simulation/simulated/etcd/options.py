@@ -1,7 +1,5 @@
 """The flags of a simulated etcd, and the differences between etcd versions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 

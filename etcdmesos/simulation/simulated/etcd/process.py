@@ -4,8 +4,6 @@ The process owns its WAL writer, its timers and its links to peers.  Consensus i
 client API is in `server`, and the startup is in `boot`.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any

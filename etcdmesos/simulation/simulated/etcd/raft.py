@@ -13,8 +13,6 @@ The leader's part is in `leadership`.  Raft reaches the disk and its peers only 
 `RaftRuntime`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

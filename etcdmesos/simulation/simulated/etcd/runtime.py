@@ -3,8 +3,6 @@
 `RaftRuntime` keeps the `raft` module independent of processes, disks and links.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterable, Sequence
 from random import Random

@@ -4,8 +4,6 @@ A member serves no client until it has published itself through raft.  Earlier r
 then, if their clients still wait.  Membership changes are in `members.Reconfiguration`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple

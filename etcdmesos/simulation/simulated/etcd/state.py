@@ -4,8 +4,6 @@ Every member applies the same entries to its own `State`, in order, and must com
 Nothing here knows of time, chance, the network or the disk.
 """
 
-from __future__ import annotations
-
 import itertools
 import zlib
 from typing import Any, NamedTuple

@@ -4,11 +4,9 @@
 state is possible.  It makes none of the controller's decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import evolve, frozen
 
@@ -184,8 +182,7 @@ class EtcdWorld:
 # after UNKNOWN the request may have been applied or may still be.
 
 
-T = TypeVar("T")
-Done = Callable[[T | GatewayError], None]
+type Done[T] = Callable[[T | GatewayError], None]
 """A callback that is called once, with the call's result or its error."""
 
 

@@ -1,7 +1,5 @@
 """An agent's process and its machine in the simulation, and the containers on it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

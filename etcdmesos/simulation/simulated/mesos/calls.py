@@ -3,8 +3,6 @@
 Operations have no IDs.  Their outcome shows in the status of the task that is launched after them.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Sequence
 

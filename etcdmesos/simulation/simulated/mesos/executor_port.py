@@ -4,8 +4,6 @@ Commands have the real adapter's outcomes and timeouts.  The port never resends 
 resubscribes by itself.
 """
 
-from __future__ import annotations
-
 import base64
 from collections import deque
 from typing import Any

@@ -1,7 +1,5 @@
 """The simulated master process, which serves schedulers and agents over the virtual network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random

@@ -1,7 +1,5 @@
 """The settings of the simulated Mesos: Mesos' own flags, with Mesos' own defaults."""
 
-from __future__ import annotations
-
 from attrs import field, frozen
 
 from etcdmesos.local_mesos.model.process import AgentSettings, Json, MasterSettings

@@ -4,8 +4,6 @@ Calls run one at a time, each under the subscription that was current when it wa
 Nothing is retried, not even Subscribe.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

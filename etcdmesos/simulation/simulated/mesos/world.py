@@ -3,8 +3,6 @@
 Every fault here also happens to a real Mesos.  The master and the agents decide its consequences.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from random import Random
 

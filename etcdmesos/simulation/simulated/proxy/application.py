@@ -5,8 +5,6 @@ the proxy could serve is taken from the etcd processes, the network and the Meso
 the proxy.  Nothing is judged here: see `oracles/proxy.py`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.etcd.gateway import GatewayError

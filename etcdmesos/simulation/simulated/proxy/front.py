@@ -4,8 +4,6 @@ Like `adapters/proxy/tcp_front.py`, it connects to whichever process listens at 
 and keeps the connection until that process exits or the routes drop it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """A client of the proxy whose load follows it from member to member.  It is not a fault."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """A machine that runs the proxy's real controller and locator, and an application."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING

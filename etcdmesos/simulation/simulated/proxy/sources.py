@@ -4,8 +4,6 @@ The locator's calls block, and virtual time cannot pass inside a call.  So each 
 the present state of the world, and the time that it would take is added up for the caller.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
 

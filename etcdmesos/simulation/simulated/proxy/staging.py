@@ -1,7 +1,5 @@
 """Another framework, whose cluster has the same name as ours and always serves."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from etcdmesos.simulation.engine.hosts import Hosts

@@ -4,8 +4,6 @@
 in a simulated world, such as the real agents' names and the real backup target.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -3,8 +3,6 @@
 It must post the same events as the real port in `adapters` does in the same situation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

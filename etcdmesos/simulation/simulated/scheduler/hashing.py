@@ -3,8 +3,6 @@
 A simulated hash does not depend on compactions, so all hashes can be compared.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from attrs import define, evolve, field

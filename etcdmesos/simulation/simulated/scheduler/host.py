@@ -3,8 +3,6 @@
 This module connects the real controller to simulated ports.  It does not judge its decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

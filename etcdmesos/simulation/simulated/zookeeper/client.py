@@ -5,10 +5,8 @@ without a connection.  If the connection breaks or the response is late, the out
 sequence of requests is written as a generator that yields each one and receives its response.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field, frozen
 
@@ -23,7 +21,6 @@ from etcdmesos.simulation.simulated.zookeeper.service import (
     ZooKeeper,
 )
 
-T = TypeVar("T")
 RECONNECT_SECONDS = 0.5
 """Seconds between two attempts to connect."""
 
@@ -45,7 +42,7 @@ class Call:
     connect_timeout: float = 0.0
 
 
-Steps = Generator[Call, Any, T]
+type Steps[T] = Generator[Call, Any, T]
 """A generator that yields calls and receives their responses.
 
 Refusal, NotConnected and AnswerLost are thrown into it.  It may raise only EtcdMesosError.
@@ -120,7 +117,7 @@ class Client:
             lambda answer: self._clock.run(self._on_connect_response, channel, answer),
         )
 
-    def run(self, steps: Steps[T], done: Callable[[T | EtcdMesosError], None]) -> None:
+    def run[T](self, steps: Steps[T], done: Callable[[T | EtcdMesosError], None]) -> None:
         """Run the calls of `steps` in order, and pass its result or its error to `done`."""
         self._resume(steps, done, None)
 
@@ -180,7 +177,7 @@ class Client:
 
     # Requests
 
-    def _resume(
+    def _resume[T](
         self, steps: Steps[T], done: Callable[[T | EtcdMesosError], None], answer: Any
     ) -> None:
         """Resume `steps` with the last response or error, and submit the call that it yields."""

@@ -1,7 +1,5 @@
 """The history of the record's znode, so that a fault can restore an old ZooKeeper backup."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from attrs import frozen

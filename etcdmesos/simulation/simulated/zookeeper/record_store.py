@@ -4,10 +4,8 @@ As in `adapters.stores.zookeeper`, each save is a compare-and-set on the znode's
 framework ID has no znode of its own here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from attrs import define, field
 
@@ -42,8 +40,6 @@ from etcdmesos.simulation.simulated.zookeeper.service import (
 )
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Event
-
-T = TypeVar("T")
 
 
 @define(eq=False)
@@ -84,7 +80,7 @@ class ZooKeeperRecord:
         self._closed = True
         self._client.abandon()
 
-    def _run(self, steps: Steps[T], done: Callable[[Any], None]) -> None:
+    def _run[T](self, steps: Steps[T], done: Callable[[Any], None]) -> None:
         if self._closed:
             done(StoreUnavailable("the record store is closed"))
         else:

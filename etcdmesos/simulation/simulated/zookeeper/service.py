@@ -6,8 +6,6 @@ with its ephemeral znodes, but not while the servers are down.  Faults set `writ
 `stall_seconds`, or call the methods under "Faults".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any
@@ -190,7 +188,7 @@ class Tree:
         old_znodes, old_sequences = dict(self.znodes), dict(self._next_sequence)
         try:
             return tuple(self._write(write, session) for write in transaction.writes)
-        except (NoNode, NodeExists, BadVersion):
+        except NoNode, NodeExists, BadVersion:
             self.znodes, self._next_sequence = old_znodes, old_sequences
             raise
 

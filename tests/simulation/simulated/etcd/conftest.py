@@ -1,7 +1,5 @@
 """Runs every contract test against the simulated and the real etcd of each version."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

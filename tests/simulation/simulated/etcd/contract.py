@@ -4,8 +4,6 @@ Members are identified by numbers.  A call returns its value or its GatewayError
 etcd elect faster than by default, so that the tests with the real one stay short.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 

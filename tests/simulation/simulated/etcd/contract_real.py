@@ -1,7 +1,5 @@
 """The contract's interface over real etcd processes on loopback ports."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil
@@ -10,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
@@ -20,7 +18,6 @@ from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEA
 from tests.support.real_etcd import EtcdProcess, binary, enable_users, etcdctl
 from tests.support.waiting import LIMIT, until
 
-T = TypeVar("T")
 ROOT = "root:secret"
 
 
@@ -201,7 +198,7 @@ class RealEtcdCluster:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def _value_or_error(call: Callable[[], T]) -> T | GatewayError:
+def _value_or_error[T](call: Callable[[], T]) -> T | GatewayError:
     try:
         return call()
     except GatewayError as error:

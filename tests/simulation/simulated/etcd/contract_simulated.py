@@ -1,7 +1,5 @@
 """The contract's interface over the simulated etcd."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

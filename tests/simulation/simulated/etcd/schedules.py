@@ -3,8 +3,6 @@
 The properties are named as in the raft paper, section 5, figure 3.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

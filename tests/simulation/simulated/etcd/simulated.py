@@ -1,7 +1,5 @@
 """Simulated etcd clusters for tests: a world from a seed, and calls that wait for their answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any

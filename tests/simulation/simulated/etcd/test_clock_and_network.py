@@ -1,7 +1,5 @@
 """Tests of the simulation's clock, network and disks."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

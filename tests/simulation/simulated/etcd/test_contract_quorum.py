@@ -4,8 +4,6 @@ These tests run against real etcd 3.4 and 3.5 and against the simulation, and mu
 a new fact about etcd here before you change the simulation.
 """
 
-from __future__ import annotations
-
 from etcdmesos.adapters.etcd.gateway import GatewayError, Outcome
 from tests.simulation.simulated.etcd.contract import (
     CALL_TIMEOUT,

@@ -3,8 +3,6 @@
 ETCD_MESOS_RAFT_SCHEDULES says how many; the default keeps `make test-all` short.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

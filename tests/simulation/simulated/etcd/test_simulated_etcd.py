@@ -3,8 +3,6 @@
 These situations cannot be produced reliably with a real etcd.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

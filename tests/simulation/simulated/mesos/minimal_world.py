@@ -1,7 +1,5 @@
 """The smallest complete world: the real controller with simulated Mesos, etcd and executors."""
 
-from __future__ import annotations
-
 from random import Random
 
 from etcdmesos.adapters.etcd.gateway import GatewayError

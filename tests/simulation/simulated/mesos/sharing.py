@@ -1,7 +1,5 @@
 """Several schedulers that share one simulated Mesos.  They launch members, but no etcd runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 

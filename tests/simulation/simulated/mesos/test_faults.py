@@ -1,7 +1,5 @@
 """No sequence of faults puts the simulated Mesos into an impossible state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The real controller and executors survive a bootstrap and small failures in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory

@@ -1,7 +1,5 @@
 """Many clusters bootstrap on one Mesos, whose allocator offers whole agents."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

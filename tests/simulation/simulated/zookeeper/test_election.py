@@ -1,7 +1,5 @@
 """The simulated election sends the same events as the real one: see tests/adapters/zookeeper."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest
