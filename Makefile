@@ -243,7 +243,7 @@ promtool: $(VENV) ## download Prometheus' promtool into .cache/promtool, for tes
 	@$(PYTHON) tests/downloads promtool >/dev/null
 
 .PHONY: released
-released: programs ## build the released version in .cache/released for tests, if git has its commit
+released: programs ## build the last release in .cache for tests, if git has its commit
 	@$(PYTHON) tests/downloads released >/dev/null || true
 
 .PHONY: roots

@@ -15,7 +15,6 @@ from steps import CACHE, ROOT, BuildError, download_progress, print_stderr, run
 
 ROOTS_FOLDER = CACHE / "roots"
 PROMTOOL = CACHE / "promtool"
-RELEASED = CACHE / "released"
 # Resolved, because the scripts in a virtual environment contain its path.
 SWIFT = (CACHE / "swift").resolve()
 ZOOKEEPER = CACHE / "zookeeper"
@@ -236,37 +235,35 @@ def promtool() -> Path:
     return PROMTOOL
 
 
-RELEASE = "4a3379c246567ca9572a122aff4cc134f5f8d15c"
-REJECTED_UUID_CODE, ACCEPTED_UUID_CODE = "digest[6] & 0x0F | 0x80", "digest[6] & 0x0F | 0x50"
+RELEASE = "30e420d1d41cf7178010269f8ad47f00f8150692"
+RELEASED = CACHE / f"released-{RELEASE[:8]}"
+RELEASED_PROGRAMS = ("etcd-mesos-scheduler", "etcd-mesos-executor", "etcd-mesos-proxy")
 
 
 def released() -> Path:
-    """Return the folder of the released version's executables, building them from git if needed.
+    """Return the folder of the last release's daemons, building them from git if needed.
 
-    One digit of the source is patched, because Apache Mesos rejects the UUIDs of that version's
-    status updates.
+    The folder is `bin` in a checkout of the release, with the libraries that the release locked.
     """
     bin_folder = RELEASED / "bin"
-    targets = [f"bin/etcd-mesos-{name}" for name in ("scheduler", "executor", "ctl")]
-    if all((RELEASED / target).exists() for target in targets):
+    if all((bin_folder / name).exists() for name in RELEASED_PROGRAMS):
         return bin_folder
     if shutil.which("git") is None:
         raise BuildError("needs git, to take the released version out of the history")
-    archive = subprocess.run(["git", "archive", RELEASE], cwd=ROOT, capture_output=True)
-    if archive.returncode != 0:
-        raise BuildError(f"commit {RELEASE[:7]} is not here: git fetch --unshallow")
-    RELEASED.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x"], cwd=RELEASED, input=archive.stdout, check=True)
-    reports = RELEASED / "etcdmesos" / "executor" / "reports.py"
-    reports.write_text(reports.read_text().replace(REJECTED_UUID_CODE, ACCEPTED_UUID_CODE))
-    # That version needs a Python before 3.14, to build and to run.  The system's is usually one.
-    python = shutil.which("python3", path=os.defpath) or sys.executable
-    builder = RELEASED / "packaging" / "build_bin.py"
-    builder.write_text(builder.read_text().replace(" in python3 ", f" in {python} "))
+    if subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=ROOT, capture_output=True).returncode:
+        raise BuildError(f"commit {RELEASE[:8]} is not here: git fetch --unshallow")
     print_stderr("building the released version, for tests")
-    # The MAKE* variables of a parent make apply to our Makefile, not to the released one.
-    env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
-    run(["make", "--silent", f"PYTHON={python}", *targets], env=env, cwd=RELEASED)
+    shutil.rmtree(RELEASED, ignore_errors=True)
+    # A clone, because the version is the number of commits.
+    run(["git", "clone", "--quiet", "--shared", "--no-checkout", str(ROOT), str(RELEASED)])
+    run(["git", "checkout", "--quiet", RELEASE], cwd=RELEASED)
+    # Both builds bundle the same standard library, so it is compiled only once.
+    (CACHE / "python").mkdir(exist_ok=True)
+    (RELEASED / ".cache").mkdir()
+    create_symlink(RELEASED / ".cache" / "python", CACHE / "python")
+    for stage in ("pip", "runtime"):
+        run([sys.executable, "packaging/install_venv.py", f"--stage={stage}"], cwd=RELEASED)
+    run([".venv/bin/python", "packaging/build_bin.py", *RELEASED_PROGRAMS], cwd=RELEASED)
     return bin_folder
 
 

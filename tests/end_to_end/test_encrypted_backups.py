@@ -2,7 +2,6 @@
 
 import hashlib
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -18,10 +17,9 @@ from tests.end_to_end.restores import (
     other_framework_flags,
     wait_for_restore,
 )
-from tests.end_to_end.schedulers import VERSION, running_stand, wait_until_healthy
+from tests.end_to_end.schedulers import VERSION, wait_until_healthy
 from tests.end_to_end.stand import destroy_members, until
 from tests.support.age_keys import Key, age, needs_age
-from tests.support.fetching import released_executables
 from tests.support.real_etcd import binary
 
 KEY, SPARE_KEY, WRONG_KEY = Key.new(), Key.new(), Key.new()
@@ -134,26 +132,3 @@ def test_the_backup_of_the_surviving_member_after_quorum_loss_is_encrypted(tmp_p
         assert PLAINTEXT not in manifest.with_suffix(".db").read_bytes()
         key_flag = f"-backup-private-key-file={KEY.saved(tmp_path / 'key')}"
         assert "undamaged" in cluster.ctl("backup", "verify", manifest.stem, key_flag)
-
-
-def test_backups_from_old_executors_are_encrypted_and_an_old_ctl_ignores_them(tmp_path) -> None:
-    """The first release launches the member, and its executor cannot encrypt.
-
-    The current scheduler takes over with public keys, and the stored backup is an age file.  The
-    first release's etcd-mesos-ctl does not see that backup.
-    """
-    folder = tmp_path / "backups" / "mycluster"
-    flags = ("-cluster-size=1", f"-backup-url=file://{folder.parent}")
-    with running_stand(tmp_path, "-agents=1") as stand:
-        released = stand.start_scheduler(*flags[:1], executables=released_executables())
-        wait_until_healthy(released)
-        released.kill()
-        scheduler = stand.start_scheduler(*flags, *PUBLIC_KEY_FLAGS)
-        [manifest] = until(lambda: list(folder.glob("*.json")), "a complete backup")
-        scheduler.daemon.wait_for_part("sends its snapshot without TLS")
-    assert manifest.with_suffix(".db").read_bytes().startswith(b"age-encryption.org/v1\n")
-    fetch = ("backup", "fetch", f"-to={tmp_path}/x.db", flags[1], "-cluster-name=mycluster")
-    result = subprocess.run(
-        [released_executables() / "etcd-mesos-ctl", *fetch], capture_output=True, text=True
-    )
-    assert (result.returncode, "there is no backup" in result.stderr) == (1, True), result.stderr

@@ -1,122 +1,84 @@
-"""This version takes over, heals and restores clusters that the released version created."""
-
-from contextlib import closing
-from pathlib import Path
+"""This version takes over a running cluster of the last release."""
 
 import pytest
 
-from etcdmesos.protocol.orders import CheckLog, Discard, encode
-from tests.end_to_end.credentials import token_flag
-from tests.end_to_end.json_api import keys, put
-from tests.end_to_end.restores import (
-    WRITTEN_KEYS,
-    cluster_with_keys,
-    last_logged_revision,
-    other_framework_flags,
-)
-from tests.end_to_end.schedulers import (
-    member_names,
-    running_stand,
-    stand_on_master,
-    wait_until_healthy,
-)
+from etcdmesos.version import VERSION
+from tests.end_to_end.clusters import RealCluster
+from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.proxies import running_proxy
+from tests.end_to_end.restores import last_logged_revision
+from tests.end_to_end.schedulers import running_stand
 from tests.end_to_end.stand import until
 from tests.end_to_end.volumes import VOLUME_FLAGS, volume_states
-from tests.executor.executor_process import TASK, ExecutorProcess
+from tests.end_to_end.writer import Writer
+from tests.support.age_keys import Key
 from tests.support.fetching import released_executables
-from tests.support.real_mesos import mesos, needed
+from tests.support.real_etcd import REQUEST_TIMEOUT
+from tests.support.real_mesos import needed
 
-pytestmark = pytest.mark.requires.with_args(released_executables)
+pytestmark = [needed, pytest.mark.requires.with_args(released_executables)]
 
-
-def test_a_cluster_started_by_an_earlier_release_is_taken_over_healed_and_restored(
-    tmp_path: Path,
-) -> None:
-    """The takeover restarts no member, and the released executors obey the new scheduler."""
-    backups = tmp_path / "backups"
-    backups.mkdir()
-    flags = (token_flag(tmp_path), f"-backup-url=file://{backups}")
-    with running_stand(tmp_path) as stand:
-        released = stand.start_scheduler(*flags, executables=released_executables())
-        wait_until_healthy(released)
-        etcd_pids = stand.etcd_pids(*member_names(released))
-        [oldest] = until(lambda: list(backups.rglob("*.json")), "a complete backup")
-        released.kill()
-
-        scheduler = stand.start_scheduler(*flags)
-        wait_until_healthy(scheduler)
-        assert stand.etcd_pids(*etcd_pids) == etcd_pids
-
-        stand.destroy_member("etcd-1")
-        until(lambda: "etcd-1" not in member_names(scheduler), "etcd-1 is replaced")
-        wait_until_healthy(scheduler)
-
-        for name in member_names(scheduler):
-            stand.destroy_member(name)
-        until(lambda: scheduler.stats()["phase"] == "lost", "all members are lost")
-        scheduler.ctl("restore", oldest.stem)
-        [report] = wait_until_healthy(scheduler)["restores"]
-        assert report["source"] == oldest.stem
+RELEASE_VERSION = "0.2.2213"
 
 
-def test_an_earlier_release_restores_a_backup_that_has_a_change_log(tmp_path: Path) -> None:
-    """The earlier release restores the snapshot and ignores the log.  It treats a snapshot that
-    was built from the log as an ordinary file."""
-    with cluster_with_keys(tmp_path, size=1) as cluster:
-        name = cluster.back_up()
-        revision = put(cluster.stats()["members"][0]["clientURL"], "key-late", "in the log")
-        until(
-            lambda: last_logged_revision(cluster) >= revision, "the change log has the last write"
-        )
-        built = tmp_path / "built.db"
-        cluster.ctl("backup", "fetch", f"-at={revision}", f"-to={built}")
-        with_log = {**WRITTEN_KEYS, "key-late": "in the log"}
-        # Each case is a source and the keys that it restores.  WRITTEN_KEYS precede the backup.
-        cases = ((name, WRITTEN_KEYS), (f"file://{built}", with_log))
-        for number, (source, expected) in enumerate(cases):
-            flags = (
-                *cluster.flags,
-                *other_framework_flags(tmp_path, number),
-                f"-restore-from={source}",
-            )
-            released = cluster.stand.start_scheduler(
-                *flags, artifact_port=0, executables=released_executables()
-            )
-            assert keys(wait_until_healthy(released)["members"][0]["clientURL"], "key-") == expected
+def wait_until_logged(cluster, writer):
+    """Wait until the change log has a write that is yet to be made, and return its revision."""
+    revision = writer.wait_for(2).revision
+    until(lambda: last_logged_revision(cluster) >= revision, "the change log has the write")
+    return revision
 
 
-def test_an_executor_of_an_earlier_release_ignores_an_unknown_command(tmp_path: Path) -> None:
-    """The first release does not know CheckLog, but answers the next command, Discard.
+@pytest.mark.timeout(900)
+def test_a_running_cluster_of_the_last_release_is_upgraded_without_an_outage(tmp_path):
+    """The cluster has TLS, volumes and encrypted backups.  A client uses the release's proxy."""
+    released, tls, key = released_executables(), Certificates.create(tmp_path / "tls"), Key.new()
+    backup_flags = (
+        f"-backup-url=file://{tmp_path}/backups",
+        f"-backup-private-key-file={key.saved(tmp_path / 'key')}",
+    )
+    flags = (*VOLUME_FLAGS, *backup_flags, f"-backup-public-key={key.public}")
+    with running_stand(tmp_path, "-agents=4") as stand:
+        cluster = RealCluster(stand, *flags, tls=tls).start(executables=released)
+        name_flag = f"-cluster-name={cluster.name}"
+        proxy_flags = ("-front=tcp", name_flag, *tls.client_flags)
+        with running_proxy(
+            stand.master, cluster.version, *proxy_flags, executables=released
+        ) as proxy:
+            proxy.put("the proxy", "serves")
+            with Writer([proxy.url], rate=5, timeout=REQUEST_TIMEOUT) as writer:
+                assert f"version {RELEASE_VERSION}" in cluster.ctl("status")
+                old_backup, old_revision = cluster.back_up(), wait_until_logged(cluster, writer)
+                old_etcds, cluster_id = cluster.etcd_pids(), cluster.stats()["cluster_id"]
 
-    The answer has that command's epoch, 3, and the member still accepts a write.
-    """
-    program = (str(released_executables() / "etcd-mesos-executor"),)
-    with closing(ExecutorProcess(tmp_path, program=program)) as daemon:
-        daemon.start_member()
-        daemon.agent.message(encode(CheckLog(task_id=TASK, epoch=2)))
-        daemon.agent.message(encode(Discard(task_id=TASK, epoch=3, before=0, in_force=0)))
-        assert daemon.agent.next_message()["epoch"] == 3
-        daemon.put("x")
-        assert "ignored a message" in (tmp_path / "executor.log").read_text()
+                # Only the scheduler changes.
+                assert cluster.scheduler.daemon.end() == 0
+                writer.wait_for(5)
+                cluster.start()
+                assert f"version {VERSION}" in cluster.ctl("status")
+                assert "bootstrapping" in cluster.ctl("events", "-since=0")  # the old history
 
+                # An old executor sends a backup, and the change log continues.
+                new_backup, new_revision = cluster.back_up(), wait_until_logged(cluster, writer)
+                verify = ("backup", "verify", name_flag, *backup_flags)
+                for backup in (old_backup, new_backup):
+                    assert "complete and undamaged" in cluster.ctl(*verify, backup)
+                for revision in (old_revision, new_revision):
+                    assert str(revision) in cluster.ctl(*verify, f"-at={revision}")
+                assert writer.failures == []
+                assert cluster.etcd_pids() == old_etcds
 
-@needed
-@pytest.mark.long
-def test_a_cluster_started_by_an_earlier_release_is_moved_to_persistent_volumes(
-    tmp_path: Path,
-) -> None:
-    """The operator replaces the members one by one, while the cluster serves."""
-    with (
-        mesos(tmp_path, agents=4) as apache_mesos,
-        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
-    ):
-        released = stand.start_scheduler(executables=released_executables())
-        wait_until_healthy(released)
-        old = member_names(released)
-        released.kill()
-        scheduler = stand.start_scheduler(*VOLUME_FLAGS, token_flag(tmp_path))
-        cluster_id = wait_until_healthy(scheduler)["cluster_id"]
-        for name in old:
-            scheduler.ctl("replace", name, "-wait")
-        assert wait_until_healthy(scheduler)["cluster_id"] == cluster_id
-        assert volume_states(stand) == {"etcd-4": "in use", "etcd-5": "in use", "etcd-6": "in use"}
+                # A new member joins the old ones, which still wait for a rollout.
+                cluster.destroy("etcd-1")
+                cluster.wait_until_healthy(without=["etcd-1"])
+                del old_etcds["etcd-1"]
+                assert cluster.etcd_pids(without=["etcd-4"]) == old_etcds
+                print(cluster.ctl("rollout", "status"), cluster.ctl_json("rollout", "status"))
+
+                cluster.ctl("rollout", "start", "-wait", seconds=600)
+                assert cluster.wait_until_healthy()["cluster_id"] == cluster_id
+                assert set(cluster.etcd_pids().values()).isdisjoint(old_etcds.values())
+                print(cluster.ctl("rollout", "status"), cluster.ctl_json("rollout", "status"))
+                print(volume_states(stand), cluster.ctl("status"))
+                writer.wait_for(5)
+        with cluster.client() as client:
+            assert writer.missing(client) == []

@@ -15,7 +15,6 @@ from tests.end_to_end.schedulers import OLD_VERSION, VERSION, running_stand
 from tests.end_to_end.stand import get, until
 from tests.end_to_end.volumes import VOLUME_FLAGS
 from tests.end_to_end.writer import Writer
-from tests.support.fetching import released_executables
 from tests.support.real_etcd import binary
 
 
@@ -56,21 +55,11 @@ def assert_has_every_write(cluster: RealCluster) -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(
-    ("version", "disable_again"),
-    [
-        ("present", False),
-        pytest.param("present", True, marks=pytest.mark.long),
-        pytest.param("released", False, marks=pytest.mark.long),
-    ],
-)
-def test_enabling_and_disabling_tls_under_load_loses_no_write(
-    tmp_path, version, disable_again
-) -> None:
+@pytest.mark.parametrize("disable_again", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_enabling_and_disabling_tls_under_load_loses_no_write(tmp_path, disable_again) -> None:
     """One rollout gives the members certificates, and a second changes their URLs to https.
 
-    With "released", the first release starts the cluster.  With "present", it also has users,
-    volumes, backups and an older etcd, so that their combination is tested.
+    The cluster also has users, volumes, backups and an older etcd, to test their combination.
     """
     tls = Certificates.create(tmp_path / "tls")
     flags = ("-cluster-name=mycluster", *tls.client_flags)
@@ -79,10 +68,7 @@ def test_enabling_and_disabling_tls_under_load_loses_no_write(
         running_proxy(stand.master, VERSION, "-front=tcp", *flags) as tcp_proxy,
     ):
         cluster = RealCluster(stand)
-        if version == "released":
-            cluster.start(executables=released_executables())
-        else:
-            start_with_all_features(cluster)
+        start_with_all_features(cluster)
         cluster.flags += ("-plain-metrics",)
         cluster.start(*tls.scheduler_flags, "-tls-optional")
         with writing(cluster):
@@ -92,29 +78,24 @@ def test_enabling_and_disabling_tls_under_load_loses_no_write(
         cluster.tls = tls
         with writing(cluster, cluster.identity):
             run_to_completion(cluster, "rollout", "start")
-            # Only the "present" cluster has a user.
-            if cluster.user:
-                assert {member["version"] for member in cluster.members().values()} == {VERSION}
-                with running_proxy(stand.master, VERSION, *flags) as default_proxy:
-                    _assert_proxy_serves(cluster, default_proxy)
-                run_to_completion(cluster, "resize", "5")
-                run_to_completion(cluster, "backup", "now")
-                run_to_completion(cluster, "resize", "3")
+            assert {member["version"] for member in cluster.members().values()} == {VERSION}
+            with running_proxy(stand.master, VERSION, *flags) as default_proxy:
+                _assert_proxy_serves(cluster, default_proxy)
+            run_to_completion(cluster, "resize", "5")
+            run_to_completion(cluster, "backup", "now")
+            run_to_completion(cluster, "resize", "3")
         assert [url.partition(":")[0] for url in cluster.urls.values()] == ["https"] * 3
         for target in json.loads(get(cluster.scheduler.admin, "/v1/targets")[1]):
             assert target["labels"]["__scheme__"] == "http"
             assert "etcd_mvcc_put_total" in get(target["targets"][0], "/metrics")[1]
         assert_has_every_write(cluster)
-        if cluster.user:
-            assert "no leased key would change" in cluster.ctl(
-                "restore", "-over-living", "-dry-run"
-            )
-            run_to_completion(cluster, "restore", "-over-living")
-            first = cluster.writers[0].acknowledged[0].key
-            assert cluster.value(first) == first
-            revision = cluster.stats()["restores"][-1]["revision"]
-            for writer in cluster.writers:  # the operator has undone the later writes
-                writer.acknowledged = [w for w in writer.acknowledged if w.revision <= revision]
+        assert "no leased key would change" in cluster.ctl("restore", "-over-living", "-dry-run")
+        run_to_completion(cluster, "restore", "-over-living")
+        first = cluster.writers[0].acknowledged[0].key
+        assert cluster.value(first) == first
+        revision = cluster.stats()["restores"][-1]["revision"]
+        for writer in cluster.writers:  # the operator has undone the later writes
+            writer.acknowledged = [w for w in writer.acknowledged if w.revision <= revision]
         _assert_proxy_serves(cluster, tcp_proxy)
         if not disable_again:
             return

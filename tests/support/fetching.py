@@ -44,11 +44,15 @@ def server_folder(name: str) -> Path:
 
 
 def released_executables() -> Path:
-    """Return the folder of the first release's executables.
+    """Return the folder of the last release's scheduler, executor and proxy.
 
-    Skip the test if they cannot be built, as in a clone without history.
+    Its parent is a checkout of that release.  A clone without history always skips the test.
     """
-    return fetched("released", otherwise=pytest.skip)
+
+    def skip_or_fail(reason: str) -> NoReturn:
+        (pytest.skip if "git fetch --unshallow" in reason else missing_server)(reason)
+
+    return fetched("released", otherwise=skip_or_fail)
 
 
 def locked_versions() -> list[str]:
