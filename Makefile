@@ -15,6 +15,8 @@ RUN_FLAGS ?=
 # For `make sim`.
 SEEDS ?= 1000
 SIM_FLAGS ?=
+# For `make sim-planted`: one bug, or `list`.  With SIM_FLAGS, the simulator runs with that bug.
+BUG ?=
 
 # For `make chaos`; each seed injects different faults.
 MINUTES ?= 10
@@ -152,8 +154,12 @@ sweep: bin/etcd-mesos-sim ## simulate each fault at each save, and each outdated
 	@bin/etcd-mesos-sim -sweep $(SIM_FLAGS)
 
 .PHONY: sim-planted
-sim-planted: $(VENV) ## check that the simulation finds every planted bug
+sim-planted: $(VENV) ## check that the simulation finds every planted bug (BUG=list, or BUG=NAME SIM_FLAGS=)
+ifeq ($(BUG),)
 	@.venv/bin/pytest -n $(TEST_JOBS) -m '' tests/simulation/test_planted_bugs.py $(PYTEST_FLAGS)
+else
+	@.venv/bin/python -m tests.simulation.planted $(BUG) $(SIM_FLAGS)
+endif
 
 .PHONY: test-long
 test-long: all run-mesos ## run the overnight tests that `make test-all` skips

@@ -114,7 +114,6 @@ ALL_FLAG_NAMES = (
     "overwrite",
     "overwrite-leased",
     "plain-metrics",
-    "planted-bug",
     "prefix",
     "probe-interval-seconds",
     "probe-timeout-seconds",

@@ -16,10 +16,9 @@ from attrs import evolve
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.errors import BadUsage
 from etcdmesos.flags import Flag, boolean, group, minutes, text, whole_number
-from etcdmesos.simulation import planted, schedule, sweep
+from etcdmesos.simulation import schedule, sweep
 from etcdmesos.simulation.engine.workers import parallel_map
 from etcdmesos.simulation.faults import registered
-from etcdmesos.simulation.options import Cores
 from etcdmesos.simulation.schedule import Outcome, Report
 from etcdmesos.simulation.shrink import as_test, shrink
 from etcdmesos.simulation.swarm import draw
@@ -69,9 +68,6 @@ SEARCH_FLAGS = group(
         "run for this long, instead of a fixed number of seeds; a plain number means minutes",
     ),
     Flag(
-        "planted-bug", text, "", "run with this bug planted in the code; `list` shows all of them"
-    ),
-    Flag(
         "verbose", boolean, False, "count each fault, phase and oracle in the summary", exact=True
     ),
 )
@@ -101,16 +97,10 @@ def run(arguments: list[str]) -> int:
     environment = {name: value for name, value in os.environ.items() if name not in foreign}
     values = parse(PROGRAM, DESCRIPTION, FLAGS, arguments, environment)
     _validate(values)
-    if values["planted_bug"] == "list":
-        for bug in planted.registered().values():
-            print(f"{bug.name:<36} {bug.description}")
-        return 0
     if values["seed"] is not None:
         return _replay(values)
     if values["case"]:
-        return _finish_replay(
-            sweep.run(sweep.parse(values["case"]), _buggy_step_functions(values), print)
-        )
+        return _finish_replay(sweep.run(sweep.parse(values["case"]), write=print))
     return _run_many(values)
 
 
@@ -153,30 +143,20 @@ def _validate(values: dict[str, Any]) -> None:
     for name in ("seed", "minutes", "cluster_size"):
         if values[name] is not None and (values["sweep"] or values["case"]):
             raise BadUsage(f"-{name.replace('_', '-')} cannot be used with -sweep or -case")
-    bug = values["planted_bug"]
-    if bug not in ("", "list") and bug not in planted.registered():
-        raise BadUsage(f"-planted-bug: unknown bug {bug!r}; see -planted-bug=list")
-
-
-def _buggy_step_functions(values: dict[str, Any]) -> Cores | None:
-    """Return the state machines with the deliberate bug of -planted-bug, or None if it is unset."""
-    bug = values["planted_bug"]
-    return planted.registered()[bug].cores() if bug else None
 
 
 def _replay(values: dict[str, Any]) -> int:
     """Run the simulation of -seed again, print its trace, and return the exit status."""
     options = draw(values["seed"], registered(), values["cluster_size"])
     print(options)
-    cores = _buggy_step_functions(values)
-    return _finish_replay(_with_test(schedule.run(options, cores, print), cores))
+    return _finish_replay(_with_test(schedule.run(options, write=print)))
 
 
-def _with_test(outcome: Outcome, cores: Cores | None) -> Outcome:
+def _with_test(outcome: Outcome) -> Outcome:
     """If a seed has failed, add a test with only the faults that matter to its violation."""
     if not outcome.violation:
         return outcome
-    shrunk = shrink(outcome, cores)
+    shrunk = shrink(outcome)
     kept = f"{len(shrunk.script.faults)} of its {len(outcome.script.faults)} faults"
     test = as_test(shrunk)
     return evolve(outcome, violation=f"{outcome.violation}\n\n# The same with {kept}:\n{test}")
@@ -198,13 +178,12 @@ def _run_many(values: dict[str, Any]) -> int:
     started_at = time.monotonic()
     last_progress_at = 0.0
     runs = _seeds_or_cases(values)
-    cores = _buggy_step_functions(values)
     for seed_or_case, outcome in _simulate_all(values, runs, started_at):
         # Shrinking takes many runs, so only the first seed that fails an oracle gets it.
         is_new = all(outcome.oracle != earlier.oracle for earlier in report.violations)
         report.add(outcome)
         if outcome.violation and is_new and isinstance(seed_or_case, int):
-            _print_violation(values, seed_or_case, _with_test(outcome, cores))
+            _print_violation(values, seed_or_case, _with_test(outcome))
         elif outcome.violation:
             _print_violation(values, seed_or_case, outcome)
         if sys.stderr.isatty() and time.monotonic() - last_progress_at > PROGRESS_SECONDS:
@@ -258,13 +237,12 @@ def _batches(
 def _run_batch(batch: tuple[dict[str, Any], Sequence[Run]]) -> list[tuple[Run, Outcome]]:
     """Simulate each random seed or systematic fault case of a batch, and return the outcomes."""
     values, runs = batch
-    buggy_state_machines = _buggy_step_functions(values)
 
     def outcome(seed_or_case: Run) -> Outcome:
         if isinstance(seed_or_case, sweep.AnyCase):
-            return sweep.run(seed_or_case, buggy_state_machines)
+            return sweep.run(seed_or_case)
         options = draw(seed_or_case, registered(), values["cluster_size"])
-        return schedule.run(options, buggy_state_machines)
+        return schedule.run(options)
 
     return [(seed_or_case, outcome(seed_or_case)) for seed_or_case in runs]
 
@@ -277,9 +255,8 @@ def _print_violation(values: dict[str, Any], seed_or_case: Run, outcome: Outcome
         print("\r\033[K", end="", file=sys.stderr)
     flag = "-case" if isinstance(seed_or_case, sweep.AnyCase) else "-seed"
     replay = f"{PROGRAM} {flag}={seed_or_case}"
-    for name in ("cluster_size", "planted_bug"):
-        if values[name]:
-            replay += f" -{name.replace('_', '-')}={values[name]}"
+    if values["cluster_size"]:
+        replay += f" -cluster-size={values['cluster_size']}"
     if outcome.writes_to_old_data:
         replay += f"  # the old data took {outcome.writes_to_old_data} writes"
     print(f"{outcome.violation}\n  replay: {replay}\n", file=sys.stderr)

@@ -5,7 +5,6 @@ The modules in this folder are the public interface (docs/library/names.md).  Th
     engine      virtual time, the network and hosts
     simulated   etcd, Mesos, ZooKeeper, the backup target, users, and the controllers' processes
     faults      the failures that can be injected
-    planted     bugs that are injected into the controllers, to prove that the oracles find them
     observers   turn what happens into facts
     oracles     judge the facts
     sweep       injects each fault at each step of each operation

@@ -46,7 +46,7 @@ _POSITIVE = (
 
 @frozen
 class Cores:
-    """The controller code under test: the real code, a variant with a planted bug, or your own."""
+    """The controller code under test: the real code, or your own variant of it."""
 
     start: Callable[[Settings], Model]
     step: Callable[[Model, Event, float], Step[Model, Record]]

@@ -24,7 +24,6 @@ from tests.support.waiting import until
         ("-sweep -operation=x", "-operation: must be one of bootstrap"),
         ("-sweep -cluster-size=5", "-cluster-size cannot be used with -sweep"),
         ("-case=reseed", "is not a valid case"),
-        ("-planted-bug=x", "unknown bug 'x'"),
         ("-agents=6 -sweep", "-sweep cannot be used with -agents"),
         ("-agents=1000000", "-agents=1000000: must be 1 to 100"),
         ("-etcd-option=election-timeout=0", "must be a whole number above 0"),
@@ -119,8 +118,15 @@ def test_all_simulator_processes_exit_when_a_worker_or_the_parent_is_killed(vict
         assert errors.count("\n") == 1
 
 
-def test_the_first_seed_that_fails_an_oracle_is_printed_as_a_test(capsys):
-    assert sim.run(["-seeds=2", "-planted-bug=a_standby_takes_the_record_over"]) == 1
-    errors = capsys.readouterr().err
-    assert errors.count("replay: etcd-mesos-sim -seed=") == 2
-    assert errors.count("\ndef test_") == 1
+def test_the_first_seed_that_fails_an_oracle_is_printed_as_a_test():
+    """The simulator runs with a planted bug, which its workers and its replay command keep."""
+    planted = ["-m", "tests.simulation.planted", "a_standby_takes_the_record_over"]
+    result = subprocess.run(
+        [sys.executable, *planted, "-seeds=2", "-jobs=2"],
+        cwd=Path(__file__).parents[2],
+        capture_output=True,
+        text=True,
+    )
+    assert result.returncode == 1
+    assert result.stderr.count(f"replay: .venv/bin/python {' '.join(planted)} -seed=") == 2
+    assert result.stderr.count("\ndef test_") == 1

@@ -7,10 +7,11 @@ from pathlib import Path
 
 from attrs import evolve
 
-from etcdmesos.simulation import planted, schedule
+from etcdmesos.simulation import schedule
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.swarm import draw_world
+from tests.simulation import planted
 
 COMMAND = ".venv/bin/python -m tests.simulation.recorded_seeds"
 SEEDS_FILE = Path(__file__).with_suffix(".json")
@@ -57,7 +58,7 @@ def main() -> None:
     parser.add_argument("bugs", nargs="+", metavar="BUG", help="the name of a planted bug")
     names, bugs = parser.parse_args().bugs, planted.registered()
     if unknown := [name for name in names if name not in bugs]:
-        parser.error(f"unknown bug {unknown[0]!r}; see etcd-mesos-sim -planted-bug=list")
+        parser.error(f"unknown bug {unknown[0]!r}; see `make sim-planted BUG=list`")
     for name in names:
         seed = find_seed(bugs[name])
         text = json.dumps(read_seeds() | {name: seed}, indent=2, sort_keys=True)

@@ -8,10 +8,10 @@ from attrs import evolve
 from etcdmesos.simulation.faults.records import RecordLost, RecordRolledBack
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted import registered
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.sweep.operations import BACKED_UP, lose_data
 from etcdmesos.simulation.world import World
+from tests.simulation.planted import registered
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 Scenario = Callable[[World], None]

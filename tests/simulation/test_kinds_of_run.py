@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import ReseedAsked
-from etcdmesos.simulation import planted, schedule
+from etcdmesos.simulation import schedule
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.faults.disasters import DISASTERS
 from etcdmesos.simulation.options import Options, real_cores
@@ -13,6 +13,7 @@ from etcdmesos.simulation.schedule import Script
 from etcdmesos.simulation.shrink import as_test, shrink
 from etcdmesos.simulation.swarm import draw
 from etcdmesos.statemachine.step import TimerFired
+from tests.simulation import planted
 
 pytestmark = pytest.mark.ci
 

@@ -11,9 +11,10 @@ from hypothesis import Phase, seed, settings
 from hypothesis.stateful import invariant, run_state_machine_as_test
 
 from etcdmesos.config.scheduler import SchedulerConfig
-from etcdmesos.simulation import faults, planted, schedule, swarm
+from etcdmesos.simulation import faults, schedule, swarm
 from etcdmesos.simulation.judging import ImpossibleWorld, Violation
 from etcdmesos.simulation.machine import ClusterMachine
+from tests.simulation import planted
 
 RECOVERIES = ("replacement", "failover", "reseed", "restore", "rebuild")
 # Each example is a whole world, and each step is a fault.  By default, there are 60 with 4 faults.

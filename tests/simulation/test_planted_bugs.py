@@ -13,10 +13,10 @@ from etcdmesos.cluster.queries import health, quorum
 from etcdmesos.simulation import oracles, schedule
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted import PlantedBug, registered
-from etcdmesos.simulation.planted.registry import with_patched_module
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
+from tests.simulation.planted import PlantedBug, registered
+from tests.simulation.planted.registry import with_patched_module
 from tests.simulation.recorded_seeds import COMMAND, options_for_recorded_seed, read_seeds
 from tests.simulation.scenarios import (
     change_log_cases,

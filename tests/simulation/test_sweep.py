@@ -4,7 +4,7 @@ import pytest
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import sweep
-from etcdmesos.simulation.planted import registered
+from tests.simulation.planted import registered
 
 SAMPLE_STEP = 29
 """A prime, so that the sample has every fault, at different saves."""

@@ -214,8 +214,7 @@ class ChangeLogPort(_TargetPort):
         """Connect the real change recorder to a simulated etcd watch, backup target and clock."""
         super().__init__(process)
         world = process.world
-        recorder_class = world.cores.following  # ChangeRecorder, unless a bug is planted in it
-        self.recorder = recorder_class(
+        self.recorder = world.cores.following(
             partial(Watch, world, process.clock, process.endpoint),
             lambda: self._target,
             LogClock(wall_clock=lambda: self._storage.unix_time, monotonic=lambda: world.clock.now),

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.locator.finder import Finder
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted
+from tests.simulation.planted.registry import planted
 
 
 @planted("others_are_unharmed")

@@ -1,9 +1,6 @@
-"""Deliberate bugs in the controllers, which prove that the simulation's oracles detect them.
+"""Deliberate bugs in the controllers, which prove that the simulation's oracles detect them."""
 
-The daemons never run this code.
-"""
-
-from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register themselves
+from tests.simulation.planted import (  # noqa: F401 - their bugs register themselves
     addresses,
     bootstraps,
     change_log,
@@ -25,6 +22,6 @@ from etcdmesos.simulation.planted import (  # noqa: F401 - their bugs register t
     returning_data,
     targets,
 )
-from etcdmesos.simulation.planted.registry import PlantedBug, registered
+from tests.simulation.planted.registry import PlantedBug, registered
 
 __all__ = ["PlantedBug", "registered"]

@@ -14,7 +14,7 @@ from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import BY_SLOWNESS
 from etcdmesos.cluster.state.slowness import LATE_SECONDS
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_patched_module
+from tests.simulation.planted.registry import planted, scheduler_with, with_patched_module
 
 
 @planted("a_stuck_member_does_not_serve")

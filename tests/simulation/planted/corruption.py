@@ -14,13 +14,13 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.etcd.hashes import Comparison, DataHash, compare
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.step import Step
+from tests.simulation.planted.registry import (
     planted,
     scheduler_with,
     with_patched_module,
     with_step_filter,
 )
-from etcdmesos.statemachine.step import Step
 
 MARKING_ORACLE = "only_the_damaged_are_marked"
 

@@ -21,7 +21,8 @@ from etcdmesos.executor.model import Model as ExecutorModel
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.step import Command, Event, Step
+from tests.simulation.planted.registry import (
     Action,
     change_commands,
     executor_with,
@@ -31,7 +32,6 @@ from etcdmesos.simulation.planted.registry import (
     with_patched_module,
     with_unchanged_history,
 )
-from etcdmesos.statemachine.step import Command, Event, Step
 
 RESEED_ACTIONS = ("watch_quorum", "plan_reseed")
 

@@ -1,6 +1,6 @@
 """Planted bugs in the executor's controller."""
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from etcdmesos.executor.commands import Prepare, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import ACTIONS, CONDITIONS
@@ -8,9 +8,13 @@ from etcdmesos.executor.events import EtcdExited
 from etcdmesos.executor.model import Context, Process, StatusContent
 from etcdmesos.executor.plans import member_arguments
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import change_commands, executor_with, planted
-from etcdmesos.simulation.simulated.executor.host import AskPeers
-from etcdmesos.statemachine.step import CommandDone, CommandFailed
+from etcdmesos.simulation.simulated.etcd.members import hex_id
+from etcdmesos.simulation.simulated.executor import host
+from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
+from etcdmesos.simulation.simulated.mesos.agent import Container
+from etcdmesos.statemachine.ports import Post
+from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
+from tests.simulation.planted.registry import change_commands, executor_with, planted
 
 
 @planted("the_end_is_told_after_it")
@@ -158,10 +162,49 @@ def takes_orders_of_an_old_epoch() -> Cores:
     return executor_with(actions={"handle_message": handle})
 
 
+@frozen(kw_only=True)
+class AskPeers(Command):
+    """Ask the peers for their member lists.  Fails if some answer, and none lists the member."""
+
+    peer_urls: tuple[str, ...]
+    member_id: str
+
+
+class _PortThatAsksPeers(host._ProbePort):
+    """The simulated executor's port for probes, which also carries out AskPeers."""
+
+    carries_out = (*host._ProbePort.carries_out, AskPeers)
+
+    def __init__(self, hosts: ExecutorHosts, container: Container, post: Post[Event]) -> None:
+        super().__init__(hosts, container, post)
+        self._etcd = hosts.etcd
+        self._host = container.host
+
+    def submit(self, command: Command, /) -> None:
+        if isinstance(command, AskPeers):
+            self._ask_peers(command)
+        else:
+            super().submit(command)
+
+    def _ask_peers(self, command: AskPeers) -> None:
+        peers = (self._etcd.process_at_peer_url(url) for url in command.peer_urls)
+        lists = [
+            [hex_id(member.id) for member in peer.local_members()]
+            for peer in peers
+            if peer is not None and self._etcd.network.connected(self._host.name, peer.host.name)
+        ]
+        if lists and not any(command.member_id in listed for listed in lists):
+            self._post(CommandFailed(command=command, reason="no peer lists the member"))
+        else:
+            self._post(CommandDone(command=command))
+
+
 @planted("acknowledged_writes_are_kept", "last_copies_are_kept", "intact_majorities_are_kept")
 def believes_a_peer_that_replays_its_log() -> Cores:
     """Plant a bug: after a crash the executor exits as removed if no peer lists its member,
     although a peer that is still replaying its log has an outdated list."""
+    # Later worlds keep this port.  They do not notice, because no other controller asks its peers.
+    vars(host)["_ProbePort"] = _PortThatAsksPeers
 
     def plan(context: Context) -> Context:
         model = context.model

@@ -8,7 +8,7 @@ from etcdmesos.cluster.state.record import BY_OPERATOR
 from etcdmesos.locator.choice import Cluster
 from etcdmesos.locator.finder import Finder
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted, scheduler_with, with_patched_module
+from tests.simulation.planted.registry import planted, scheduler_with, with_patched_module
 
 
 @planted("no_disruption_without_a_fault")

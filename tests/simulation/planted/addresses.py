@@ -6,7 +6,7 @@ from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted, with_patched_module
+from tests.simulation.planted.registry import planted, with_patched_module
 
 
 @planted("acknowledged_writes_are_kept")

@@ -17,8 +17,8 @@ from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import planted, with_patched_module
 from etcdmesos.statemachine.step import Event
+from tests.simulation.planted.registry import planted, with_patched_module
 
 ROUNDING_SECONDS = 3.0
 

@@ -15,16 +15,16 @@ from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.engine.network import CallFailure
 from etcdmesos.simulation.options import Cores, real_cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.simulation.simulated.etcd.world import Done, EtcdClient
+from etcdmesos.statemachine.step import CommandFailed, Event
+from etcdmesos.statemachine.step import Step as CoreStep
+from tests.simulation.planted.registry import (
     ClusterStep,
     change_commands,
     planted,
     scheduler_with,
     with_changed_result,
 )
-from etcdmesos.simulation.simulated.etcd.world import Done, EtcdClient
-from etcdmesos.statemachine.step import CommandFailed, Event
-from etcdmesos.statemachine.step import Step as CoreStep
 
 CONNECT_TIMEOUT_REASON = CallFailure.NO_CONNECTION.value
 

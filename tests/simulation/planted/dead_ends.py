@@ -8,7 +8,7 @@ from etcdmesos.cluster.requests.reseed import handle_reseed
 from etcdmesos.cluster.safety import acts, leftovers
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     planted,
     scheduler_with,
     with_patched_module,

@@ -5,7 +5,7 @@ from etcdmesos.cluster.lost_record import choice
 from etcdmesos.cluster.queries import copies, new_cluster
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import planted, with_patched_module, with_safety_rules
+from tests.simulation.planted.registry import planted, with_patched_module, with_safety_rules
 
 
 @planted("it_ends_well")

@@ -13,7 +13,9 @@ from etcdmesos.mesos.master_state import ListedFramework, MasterState
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.definition import RECONCILE, Definition
+from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
+from tests.simulation.planted.registry import (
     ClusterStep,
     change_commands,
     planted,
@@ -22,10 +24,8 @@ from etcdmesos.simulation.planted.registry import (
     with_changed_result,
     with_step_filter,
 )
-from etcdmesos.statemachine.definition import RECONCILE, Definition
-from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
 
-FIXED_CLUSTER_TOKEN = "etcd"  # noqa: S105 (not a secret)
+FIXED_CLUSTER_TOKEN = "etcd"
 
 
 @planted("launches_are_on_record")

@@ -32,7 +32,7 @@ from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     change_commands,
     planted,
     scheduler_with,

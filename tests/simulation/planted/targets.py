@@ -4,7 +4,7 @@ from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.acts import Granted, UseOriginFlag
 from etcdmesos.cluster.state import target_notes
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     planted,
     scheduler_with,
     with_patched_module,

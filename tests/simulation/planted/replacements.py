@@ -15,7 +15,9 @@ from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange,
 from etcdmesos.etcd.members import ListedMember
 from etcdmesos.mesos.tasks import ALIVE, REFUSED
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.step import CommandDone, Event, TimerFired
+from etcdmesos.statemachine.step import Step as CoreStep
+from tests.simulation.planted.registry import (
     ClusterStep,
     change_commands,
     planted,
@@ -24,8 +26,6 @@ from etcdmesos.simulation.planted.registry import (
     with_membership_planner,
     with_step_filter,
 )
-from etcdmesos.statemachine.step import CommandDone, Event, TimerFired
-from etcdmesos.statemachine.step import Step as CoreStep
 
 
 @planted("it_ends_well")

@@ -23,7 +23,7 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     Action,
     planted,
     scheduler_with,

@@ -12,7 +12,7 @@ from etcdmesos.cluster.state.events import InverseOfferRescinded
 from etcdmesos.cluster.state.model import Context, PendingKill
 from etcdmesos.cluster.state.record import BY_DRAIN, BY_MAINTENANCE, BY_OPERATOR, Rollout
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     Action,
     change_commands,
     executor_with,

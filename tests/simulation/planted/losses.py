@@ -16,7 +16,8 @@ from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.executor.holding import handle_log_read
 from etcdmesos.executor.model import Context as ExecutorContext
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.step import Step
+from tests.simulation.planted.registry import (
     executor_with,
     planted,
     real_safety_rule,
@@ -24,7 +25,6 @@ from etcdmesos.simulation.planted.registry import (
     with_safety_rules,
     with_step_filter,
 )
-from etcdmesos.statemachine.step import Step
 
 WRITES_ORACLE = "acknowledged_writes_are_kept"
 MAJORITY_ORACLE = "intact_majorities_are_kept"

@@ -7,7 +7,7 @@ from etcdmesos.cluster.safety.acts import Granted, Verdict
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from tests.simulation.planted.registry import (
     planted,
     scheduler_with,
     with_patched_module,

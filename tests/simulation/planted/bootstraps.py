@@ -12,14 +12,14 @@ from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record, Role, Step
 from etcdmesos.mesos.master_state import ListedFramework, MasterState
 from etcdmesos.simulation.options import Cores
-from etcdmesos.simulation.planted.registry import (
+from etcdmesos.statemachine.step import CommandFailed, Event, SaveFailed
+from etcdmesos.statemachine.step import Step as CoreStep
+from tests.simulation.planted.registry import (
     ClusterStep,
     planted,
     scheduler_with,
     with_changed_result,
 )
-from etcdmesos.statemachine.step import CommandFailed, Event, SaveFailed
-from etcdmesos.statemachine.step import Step as CoreStep
 
 SHORT_TIMEOUT_SECONDS = 15.0
 
