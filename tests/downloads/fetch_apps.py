@@ -78,8 +78,8 @@ def from_conda_forge(program: str, package: str) -> Path:
 def install_patroni(folder: Path) -> None:
     """Install Patroni into a new virtual environment.  To regenerate patroni.lock:
 
-    printf 'patroni[etcd3,psycopg2-binary]==4.1.*\\n' | uv pip compile --universal \\
-        --python-version 3.11 --generate-hashes --no-emit-index-url --no-header - \\
+    printf 'patroni[etcd3,psycopg2-binary]\\n' | uv pip compile --upgrade --universal \\
+        --python-version 3.15 --generate-hashes --no-emit-index-url --no-header - \\
         --output-file patroni.lock
     """
     print_stderr("apps: installing Patroni from PyPI")
@@ -92,6 +92,7 @@ def install_hdfs(folder: Path) -> None:
     """Put the jars of HDFS 2.7.3 into `folder`/bin.
 
     Neither Debian nor conda-forge has Hadoop, but Apache's source distribution of PySpark does.
+    It is an old one, because current ones have only Hadoop's client.
     """
     if reason := apt_blocker():
         raise BuildError(f"{reason}: HDFS needs Debian's {', '.join(JERSEY_JARS)}")

@@ -76,7 +76,7 @@ def swift() -> Path:
 
     Only the wheels in swift.lock are installed.  To regenerate that file:
 
-        printf 'swift>=2.38\\n' | uv pip compile --universal --python-version 3.11 \\
+        printf 'swift\\n' | uv pip compile --upgrade --universal --python-version 3.15 \\
             --generate-hashes --no-emit-index-url --no-header - --output-file swift.lock
     """
     installed = SWIFT / "installed.lock"
