@@ -1,4 +1,4 @@
-"""Builds the layers of the machines' disks from Debian's packages.
+"""Builds the layers of the machines' disks from Debian's packages and the Python that runs this.
 
     PYTHONPATH=packaging python -m tests.hosts.images
 
@@ -65,29 +65,28 @@ def build_base(root: Path, scratch: Path) -> None:
 
 
 def build_python(root: Path, scratch: Path) -> None:
-    """Install python3-venv on top of the base layer."""
+    """Add the command python3.15, where the production page puts it."""
+    copy_python(root / "opt/python3.15")
+    (root / "usr/local/bin").mkdir(parents=True)
+    (root / "usr/local/bin/python3.15").symlink_to("/opt/python3.15/bin/python3.15")
+
+
+def copy_python(target: Path) -> None:
+    """Copy this Python without its packages, because Debian 12 has no Python 3.15."""
+    unwanted = shutil.ignore_patterns("site-packages", "test")
+    shutil.copytree(sys.base_prefix, target, symlinks=True, ignore=unwanted)
+    # Without byte code, each launch of a task would compile the standard library.
+    run(sys.executable, "-m", "compileall", "-q", target / "lib/python3.15")
+
+
+def download_debians_python(root: Path, scratch: Path) -> None:
+    """Download the packages that python3-venv adds to the base layer, for the upgrade story."""
     apt = set_up_private_apt(SUITE, scratch / "apt")
     shutil.copy(IMAGES / "base/var/lib/dpkg/status", scratch / "apt/status")
-    run(
-        "apt-get",
-        *apt,
-        "install",
-        "-y",
-        "--download-only",
-        "--no-install-recommends",
-        "python3-venv",
-    )
-    (root / "debs").mkdir()
+    options = ("-y", "--download-only", "--no-install-recommends")
+    run("apt-get", *apt, "install", *options, "python3-venv")
     for package in (scratch / "apt/cache/archives").glob("*.deb"):
-        shutil.move(package, root / "debs")
-    for name in ("work", "merged"):
-        (scratch / name).mkdir()
-    script = """
-        mount -t overlay python -o "lowerdir=$1,upperdir=$2,workdir=$3/work" "$3/merged"
-        chroot "$3/merged" sh -ec 'dpkg --force-unsafe-io --force-depends --unpack /debs/*.deb
-                                   dpkg --configure -a; rm -r /debs'
-    """
-    run("unshare", "--mount", "sh", "-ec", script, "sh", IMAGES / "base", root, scratch)
+        shutil.move(package, root)
 
 
 def build_zookeeper(root: Path, scratch: Path) -> None:
@@ -108,12 +107,9 @@ def build_mesos(root: Path, scratch: Path) -> None:
     """Compile mesosd, and add the stand-ins with a Python that is on no PATH."""
     programs = root / "opt/mesos/bin"
     for name, source in STAND_INS.items():
-        first_line = "#!/opt/mesos/python/usr/bin/python3.11 -IS\n"
+        first_line = "#!/opt/mesos/python/bin/python3.15 -IS\n"
         write_file(programs / name, first_line + source.read_text(), 0o755)
-    python = ["python3.11-minimal", "libpython3.11-minimal", "libpython3.11-stdlib"]
-    unpack_packages(python, root / "opt/mesos/python", scratch)
-    # Without byte code, each launch of a task would compile the standard library.
-    run(sys.executable, "-m", "compileall", "-q", root / "opt/mesos/python/usr/lib/python3.11")
+    copy_python(root / "opt/mesos/python")
     # The library is a binding for Python 2.  It loads only if that Python's symbols exist.
     undefined = run("nm", "-Du", "--format=just-symbols", DOWNLOADS / "mesos/libmesos.so").split()
     unused = "".join(f"char {name}[512];\n" for name in undefined if name.startswith(("Py", "_Py")))
@@ -136,12 +132,13 @@ def unpack_packages(packages: list[str], root: Path, scratch: Path) -> None:
 
 LAYERS = {
     "base": (build_base, ()),
-    "python": (build_python, ()),
+    "python": (build_python, (sys.executable,)),
+    "debians-python": (download_debians_python, ()),
     "zookeeper": (build_zookeeper, ()),
     "prometheus": (build_prometheus, ()),
-    "mesos": (build_mesos, (MESOSD, *STAND_INS.values())),
+    "mesos": (build_mesos, (sys.executable, MESOSD, *STAND_INS.values())),
 }
-"""The function that builds each layer, and the project's files that go into it."""
+"""The function that builds each layer, and the files that go into it."""
 
 
 def ensure_layer(name: str) -> None:

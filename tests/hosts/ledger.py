@@ -15,6 +15,7 @@ UNLOGGED_SECONDS = 12
 LOGIN_FILE = "/etc/etcd-login.json"
 """If an application has this file, it logs in to etcd with the `name` and `password` in it."""
 _FILE = "/var/lib/ledger"
+_WRITER = "/usr/local/bin/python3.15 /media/writer.py"
 
 
 class Ledger:
@@ -25,7 +26,7 @@ class Ledger:
         self._given_up: set[str] = set()
         for app in apps:
             app.path(_FILE).touch()
-            command = f"/usr/bin/python3 /media/writer.py {PREFIX}{app.name}/ {_FILE} {LOGIN_FILE}"
+            command = f"{_WRITER} {PREFIX}{app.name}/ {_FILE} {LOGIN_FILE}"
             add_service(app.path("/"), "writer", command)
             app.run("systemctl daemon-reload; systemctl start writer")
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.chaos import apart
 from tests.hosts.folders import CACHE, DOWNLOADS, FAILURES, PROJECT
-from tests.hosts.media import build_media
+from tests.hosts.media import DEBIANS_PYTHON, build_media
 from tests.hosts.shell import CommandFailed, report, run
 
 ISOLATED = ("-m", "tests.hosts.run", "--isolated")
@@ -36,8 +36,10 @@ def blocker(tree: Path) -> str:
         return "it needs root"
     if platform.machine() != "x86_64" or not (DOWNLOADS / "mesos/libmesos.so").exists():
         return "it needs Apache Mesos, which runs only on x86-64: see `make mesos`"
-    if sys.version_info[:2] != (3, 11):
-        return "it needs Python 3.11 in .venv, because the machines use this Python's packages"
+    if sys.version_info[:2] != (3, 15) or sys.base_prefix == "/usr":
+        return "it needs a Python 3.15 in a folder of its own, which the machines get a copy of"
+    if not DEBIANS_PYTHON.exists():
+        return f"it needs {DEBIANS_PYTHON}, to build the release from which the upgrade starts"
     if not (tree / "bin/etcd-mesos-ctl").exists():
         return f"run `make` in {tree} first"
     missing = [program for program in ("debootstrap", "gcc") if not shutil.which(program)]

@@ -123,12 +123,12 @@ def _configure_store(root: Path) -> None:
     (folder / "store/d1").mkdir(parents=True)
     write_file(folder / "swift.conf", real_swift.HASH_CONFIG)
     values = {"folder": _SWIFT_FOLDER, "user": "root", "host": "0.0.0.0"}
-    swift = "/usr/bin/python3 /opt/swift/bin/swift"
+    swift = "/usr/local/bin/python3.15 /opt/swift/bin/swift"
     for kind, port in _SWIFT_PORTS.items():
         template = real_swift.PROXY_CONFIG if kind == "proxy" else real_swift.STORE_CONFIG
         config = template.format(port=port, kind=kind, secret=real_swift.SECRET, **values)
         write_file(folder / f"{kind}.conf", config)
-        settings = _environment(PYTHONPATH="/opt/swift/lib/python3.11/site-packages")
+        settings = _environment(PYTHONPATH="/opt/swift/lib/python3.15/site-packages")
         if kind != "proxy":
             builder = f"{swift}-ring-builder {_SWIFT_FOLDER}/{kind}.builder"
             steps = ("create 4 1 1", f"add r1z1-127.0.0.1:{port}/d1 1", "rebalance")

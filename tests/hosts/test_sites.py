@@ -20,7 +20,7 @@ def test_a_planned_move_loses_no_write(cluster, bed):
 
     places: Places = {}
     with following(bed, "guide/restoring.md#a-planned-move", WEST, places) as steps:
-        steps.run_up_to("python3 -m venv")
+        steps.run_up_to("python3.15 -m venv")
         places |= replace_site(bed)
         assert "It has every write of the old cluster" in " ".join(steps.finish().split())
 

@@ -55,9 +55,9 @@ def released_executables() -> Path:
     return fetched("released", otherwise=skip_or_fail)
 
 
-def locked_versions() -> list[str]:
+def locked_versions(checkout: Path = PROJECT) -> list[str]:
     """Return the lines of a constraints file with which pip installs the locked dependencies."""
-    lock = (PROJECT / "requirements.lock").read_text()
+    lock = (checkout / "requirements.lock").read_text()
     return re.findall(r"^[a-z0-9-]+==[^\\\n]*", lock, re.MULTILINE)
 
 
