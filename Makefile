@@ -209,10 +209,6 @@ statecharts: $(VENV) ## regenerate the pages for the charts, the invariants and 
 screenshots: programs mesos run-executables ## regenerate docs/dashboard.png and the `status` example in README.md
 	@.venv/bin/python -m tests.support.screenshots "$$($(PYTHON) packaging/fetch_etcd.py $(ETCD_VERSION))/etcd"
 
-.PHONY: released-names
-released-names: $(VENV) ## update the aliases for released module names after you move or merge modules
-	@.venv/bin/python packaging/build_released_names.py
-
 .PHONY: etcd-messages
 etcd-messages: $(VENV) ## regenerate etcd's API messages after you change the .proto files
 	@.venv/bin/python packaging/build_etcd_messages.py

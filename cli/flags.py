@@ -6,7 +6,6 @@ line overrides the environment, which overrides the file of -config.
 
 import argparse
 import difflib
-import re
 import shlex
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -28,7 +27,6 @@ CONFIG = Flag(
     "YAML file whose keys are the names of flags; flags and variables override it",
     takes="FILE",
     once=True,
-    exact=True,
 )
 ReadFile = Callable[[str, Mapping[str, Setting]], Mapping[str, Setting]]
 """A function that returns the settings in the file of -config, given its path and the settings that
@@ -76,10 +74,11 @@ def parse(
         _add_argument(parser, flag)
     for positional in positionals:
         _add_positional(parser, positional)
-    arguments = _rewrite_for_argparse(flags, arguments)
+    # -h is not registered as an option, because -host would then be parsed as -h plus "ost".
+    arguments = ["-help" if argument == "-h" else argument for argument in arguments]
     if positionals:
         arguments = _make_booleans_explicit(flags, arguments)
-    parsed = vars(parser.parse_intermixed_args(list(arguments)))
+    parsed = vars(parser.parse_intermixed_args(arguments))
     # The command line overrides the environment, which overrides the file of -config.
     settings = from_environment(flags, environment) | _from_command_line(flags, parsed)
     if read_file and (path := parse_settings([CONFIG], settings)[CONFIG.key]):
@@ -101,16 +100,6 @@ def _add_positional(parser: _Parser, positional: str) -> None:
     suffix = positional.removeprefix(name)
     nargs = {"?": "?", "...": "+", "...?": "*"}.get(suffix)
     parser.add_argument(name, metavar=name.upper(), nargs=nargs)
-
-
-def _rewrite_for_argparse(flags: Sequence[Flag], arguments: Sequence[str]) -> list[str]:
-    """Return `arguments` with other spellings for those that argparse would misread."""
-    # -h is not registered as an option: since Python 3.12, -host would be parsed as -h plus "ost".
-    arguments = ["-help" if argument == "-h" else argument for argument in arguments]
-    arguments = _join_negative_values(flags, arguments)
-    # Flags that must not be abbreviated are registered only with two dashes, so add the second.
-    exact = {f"-{flag.name}" for flag in flags if flag.exact}
-    return [f"-{arg}" if arg.partition("=")[0] in exact else arg for arg in arguments]
 
 
 def _from_command_line(flags: Iterable[Flag], parsed: Mapping[str, Any]) -> dict[str, Setting]:
@@ -162,18 +151,6 @@ def cleaned_variables(environment: Mapping[str, str]) -> dict[str, str]:
     return settings
 
 
-def _join_negative_values(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
-    """Rewrite `-at -10m` as `-at=-10m`, because argparse would parse the value as a flag."""
-    value_flags = {name for flag in flags if flag.kind is not f.boolean for name in flag.spellings}
-    joined: list[str] = []
-    for argument in arguments:
-        if joined and joined[-1] in value_flags and re.match(r"-\.?\d", argument):
-            joined[-1] += f"={argument}"
-        else:
-            joined.append(argument)
-    return joined
-
-
 def _make_booleans_explicit(flags: Iterable[Flag], arguments: Sequence[str]) -> list[str]:
     """Rewrite `-dry-run NAME` as `-dry-run=true NAME`, so that NAME stays a positional argument."""
     boolean_flags = {name for flag in flags if flag.kind is f.boolean for name in flag.spellings}
@@ -199,9 +176,7 @@ def _add_argument(parser: argparse.ArgumentParser, flag: Flag) -> None:
     options: dict[str, Any] = {"dest": flag.key, "default": argparse.SUPPRESS, "action": "append"}
     if flag.kind is f.boolean:
         options |= {"nargs": "?", "const": "true"}
-    # Despite allow_abbrev, argparse accepts abbreviations of the names with one dash.
-    names = [f"--{flag.name}"] if flag.exact else flag.spellings
-    parser.add_argument(*names, **options)
+    parser.add_argument(*flag.spellings, **options)
 
 
 def _parse_setting(flag: Flag, setting: Setting) -> Any:

@@ -67,9 +67,7 @@ SEARCH_FLAGS = group(
         None,
         "run for this long, instead of a fixed number of seeds; a plain number means minutes",
     ),
-    Flag(
-        "verbose", boolean, False, "count each fault, phase and oracle in the summary", exact=True
-    ),
+    Flag("verbose", boolean, False, "count each fault, phase and oracle in the summary"),
 )
 FLAGS = (*sim_report.FLAGS, *SHARED_FLAGS, *SEARCH_FLAGS)
 SCHEDULER_FLAGS = tuple(

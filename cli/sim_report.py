@@ -32,7 +32,7 @@ from .logs import print_line, print_stderr
 from .settings import FlagValues
 from .table import table
 
-FLAGS = tuple(evolve(flag, exact=True) for flag in f.group(
+FLAGS = f.group(
     "What a configuration survives",
     evolve(CONFIG, help="a scheduler's configuration file; the scheduler's flags and variables "
            "override it"),
@@ -42,7 +42,7 @@ FLAGS = tuple(evolve(flag, exact=True) for flag in f.group(
            f" {', '.join(FAILURES)}", repeatable=True,
            unset="all", takes="NAME"),
     f.Flag("output", f.OneOf(("table", "json")), "table", "format of the report"),
-))  # fmt: skip
+)  # fmt: skip
 
 
 def run(values: FlagValues) -> int:

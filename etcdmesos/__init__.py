@@ -11,8 +11,5 @@ which must stay small and start quickly, pays only for what it uses.
 """
 
 from etcdmesos import version
-from etcdmesos._compat import old_names
 
 __version__ = version.VERSION
-
-old_names.install()

@@ -178,8 +178,6 @@ class Flag:
 
     A smaller number without a unit causes a warning.
     """
-    exact: bool = False
-    """Whether it cannot be abbreviated, so that abbreviations of older flags stay unambiguous."""
     limit: Limit | None = None
     """The config checks it, so that it also holds for the library and for `config apply`."""
     needs_rollout: bool = False

@@ -89,7 +89,7 @@ EXECUTABLES = {
         ),
         for_agents=True,
         # Any change in this file needs a rollout, so it omits what changes with other programs:
-        # the old names that `etcdmesos` installs, the version, and their flags and charts.
+        # the names that `etcdmesos` exports, the version, and their flags and charts.
         empty_modules=("etcdmesos", "etcdmesos._version", "etcdmesos.cli.flag_names"),
         charts="executor.yaml",
     ),
@@ -117,7 +117,6 @@ EXCLUDED_PREFIXES = ("botocore/data/", "ecdsa/test_")
 # Distributions that also work without their compiled modules.
 HAS_PURE_PYTHON_FALLBACK = {"pyyaml"}
 
-OLD_NAMES = "etcdmesos._compat.released_names"
 MANUAL = "etcdmesos.docs"
 CHARTS = "etcdmesos.statecharts"
 
@@ -275,8 +274,7 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
     """Yield every name that a module may import, including imports inside functions.
 
     A string that names a project module counts too, because data packages and lazily loaded modules
-    are named that way.  The exception is the table of old names, which no executable uses.  `from a
-    import b` counts as a and as a.b.
+    are named that way.  `from a import b` counts as a and as a.b.
     """
     package = module if path.name == "__init__.py" else module.rpartition(".")[0]
     for node in runtime_nodes(ast.parse(path.read_bytes(), str(path))):
@@ -289,7 +287,7 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
                     raise BuildError(f"{module} imports {origin}, which does not exist")
                 yield origin
                 yield from (f"{origin}.{name.name}" for name in names)
-            case ast.Constant(value=str(text)) if is_project_module(text) and module != OLD_NAMES:
+            case ast.Constant(value=str(text)) if is_project_module(text):
                 yield text
 
 

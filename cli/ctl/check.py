@@ -42,7 +42,7 @@ _ONLY_PROXY_FLAGS = [flag for flag in proxy_flags.FLAGS if flag.name not in _SCH
 FLAGS = (
     f.Flag("timeout", f.duration, 60.0, "how long to wait for all servers together"),
     *optional_scheduler_flags(),
-    *(evolve(flag, hidden=True, exact=True) for flag in _ONLY_PROXY_FLAGS),
+    *(evolve(flag, hidden=True) for flag in _ONLY_PROXY_FLAGS),
 )
 _COLOURS = {Outcome.WARNING: YELLOW, Outcome.FAILED: RED}
 

@@ -20,7 +20,7 @@ _ETCD_FLAGS = f.group(
     f.Flag("cert-file", f.text, "", "a client certificate, as created by client-cert"),
     f.Flag("key-file", f.text, "", "the private key of -cert-file"),
     f.Flag("ca-key-file", f.text, "", "the CA's private key; without -cert-file, it signs a "
-           "temporary client certificate", exact=True),
+           "temporary client certificate"),
 )  # fmt: skip
 ACCESS_FLAGS = (*target.READING_FLAGS, *target.SOURCE_FLAGS, *_ETCD_FLAGS)
 """Where the backups are, and how to reach etcd."""

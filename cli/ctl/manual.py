@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 
 from etcdmesos import docs
-from etcdmesos.statemachine.strict_yaml import load
 
 LINK = re.compile(r"\[([^]]*)\]\(([^)]*)\)")
 _INDENT = "    "
@@ -19,7 +18,7 @@ _LIST_ITEM = re.compile(r"(- |\d+\. )")
 
 def section(address: str) -> list[str]:
     """Return the manual's section at `page.md#anchor` as plain lines, or [] if there is none."""
-    page, _, anchor = _current_address(address.removeprefix("docs/")).partition("#")
+    page, _, anchor = address.removeprefix("docs/").partition("#")
     try:
         lines = _without_fences(read(page).splitlines())
     except OSError:
@@ -48,17 +47,6 @@ def strip_markup(text: str, page: str = "") -> str:
 def read(name: str) -> str:
     """Return the text of a file in docs/.  Raises OSError."""
     return (pkgutil.get_data(docs.__name__, name) or b"").decode()
-
-
-def _current_address(address: str) -> str:
-    """Translate the address of a page or section that has moved."""
-    page, separator, anchor = address.partition("#")
-    return _redirects().get(address, _redirects().get(page, page) + separator + anchor)
-
-
-@cache
-def _redirects() -> dict[str, str]:
-    return dict(load(read("moved.yaml"), "moved.yaml"))
 
 
 def _without_fences(lines: Iterable[str]) -> Iterator[str]:

@@ -10,8 +10,7 @@ INTRODUCTION = """
 
 These rules hold under any failure.  `etcdmesos/cluster/invariants/` checks each step of the
 scheduler before its commands are sent.  The [simulation](../library/simulation.md) checks whole
-runs with the oracles listed here.  A label in parentheses is the invariant's identifier
-in programs (`Invariant.number`), where that differs from its number on this page.
+runs with the oracles listed here.
 
 `make statecharts` generates this page from `etcdmesos/simulation/invariants.py`.
 """
@@ -24,11 +23,6 @@ def page() -> str:
 
 
 def _row(invariant: Invariant) -> tuple[str, str, str]:
-    """Return the invariant's number, its text, and the simulation's checks (oracles) for it.
-
-    The page numbers invariants by `position`.  `number` is the identifier that programs use, and
-    follows in parentheses if it differs.
-    """
+    """Return the invariant's number, its text, and the simulation's checks (oracles) for it."""
     names = md.code_list(o.name for o in oracles.registered() if o.invariant is invariant)
-    label = "" if invariant.number == str(invariant.position) else f" ({invariant.number})"
-    return f"{invariant.position}{label}", invariant.quote, names
+    return str(invariant.position), invariant.quote, names

@@ -38,7 +38,7 @@ class ProxyConfig(MasterConfig):
     listen_client_urls: str = f.setting(f.address, "http://127.0.0.1:2379", "address to listen on")
     listen_metrics_urls: str = f.setting(f.address, "",
         "address for /metrics and /healthz, such as http://0.0.0.0:9379; if it is in use, the "
-        "proxy runs without them", unset="no port is opened", exact=True)
+        "proxy runs without them", unset="no port is opened")
     front: Literal["", "tcp", "grpc-proxy", "gateway", "v2-proxy"] = f.setting(f.text, "",
         "what clients connect to: tcp (recommended) passes bytes through, and the others run one "
         "of etcd's proxies",
@@ -51,7 +51,7 @@ class ProxyConfig(MasterConfig):
         limit=f.at_least(1, " s"))
     fast_failover: bool = f.setting(f.boolean, True,
         "the tcp front holds new writes from a leader's exit until the election, and new requests "
-        "during a planned leader transfer", exact=True)
+        "during a planned leader transfer")
     etcd_bin: str = f.setting(f.text, "",
         "path to etcd, for fronts other than tcp", unset="next to this program, then on PATH")
     data_dir: str = f.setting(f.text, "",

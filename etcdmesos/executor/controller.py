@@ -30,7 +30,6 @@ from etcdmesos.executor.crashes import MEMBER_REMOVED_MESSAGE, count_crash, hold
 from etcdmesos.executor.events import CommandFailed, EtcdExited, KillAsked, SaveFailed
 from etcdmesos.executor.holding import etcd_must_not_run
 from etcdmesos.executor.model import Context, ExecutorRecord, Link, Model, Process
-from etcdmesos.executor.released_names import CHART_FUNCTIONS
 from etcdmesos.executor.settings import RESTARTS_MAX, Settings
 from etcdmesos.executor.termination import launch_blocker
 from etcdmesos.protocol.member_spec import is_drain_kill
@@ -296,7 +295,6 @@ class Controller(controller.Controller[Context, Model, ExecutorRecord]):
     """The executor's chart and step function.  All state is in the model, not in this object."""
 
     context = Context
-    _old_function_names = CHART_FUNCTIONS
     check = staticmethod(check)
     """The check of the invariants.  A subclass in the simulation turns it off."""
 

@@ -5,7 +5,7 @@ from functools import cache
 from inspect import ismemberdescriptor
 from typing import Any, ClassVar, Self
 
-from attrs import field, fields, frozen
+from attrs import fields, frozen
 
 from etcdmesos.statemachine.asking import (
     Asked,
@@ -20,7 +20,6 @@ from etcdmesos.statemachine.step import Command, Event
 NEXT_STEP_DELAY = 0.001
 """Seconds until the next step after a save.  A step must not set a timer with no delay."""
 
-_HOLDS_QUEUE = "etcdmesos.holds_queue"
 _MISSING = object()
 
 
@@ -31,10 +30,8 @@ class Stateful:
     phase: str
     commands_asked: tuple[Asked, ...] = ()
     """The commands that `StepContext.ask` has requested and that have not succeeded yet."""
-    command_queue: Queue = field(default=(), metadata={_HOLDS_QUEUE: True})
-    """The commands that hold an `order_key`, or wait for one.  Read it with `queue_of`."""
-    _spare_command_queue: Queue = field(default=(), repr=False, alias="_spare_command_queue")
-    """This holds the queue instead if a subclass declares its own `command_queue`."""
+    command_queue: Queue = ()
+    """The commands that hold an `order_key`, or wait for one."""
     save_at: float | None = None
     """The deadline for saving the record again.  It is None unless the last save failed."""
 
@@ -83,7 +80,7 @@ class Durable(Stateful):
         # That omits periodic and timed-out commands.  But commands with the same `order_key` must
         # run one at a time, even across a crash, so add each such command that was sent and may
         # still take effect (a key holder).
-        for command in key_holders(queue_of(self)):
+        for command in key_holders(self.command_queue):
             if command not in commands:
                 commands = (*commands, command)
         return Saved(
@@ -98,10 +95,9 @@ class Durable(Stateful):
             return self
         # The commands that were in progress have unknown outcomes.  They become due again.  As
         # they may still take effect, those that must not overlap with others also block the queue.
-        queue_field_name = queue_field(self)  # depends on the model's class
         command_fields = {
             "commands_asked": interrupted_requests(record.under_way),
-            queue_field_name: queue_after_restart(record.under_way),
+            "command_queue": queue_after_restart(record.under_way),
         }
         return with_fields(self, {**record.fields, "phase": record.state, **command_fields})
 
@@ -147,24 +143,7 @@ def _slot_fields(cls: Any) -> tuple[str, ...]:
 
 def queue_of(model: object) -> Queue:
     """Return the model's queue, which sends commands with the same `order_key` one at a time."""
-    return getattr(model, queue_field(model), ())
-
-
-def queue_field(model: Any) -> str:
-    """Return the name of the model's field that holds its queue of ordered commands."""
-    return _queue_field(model.__class__)
-
-
-@cache
-def _queue_field(model_class: Any) -> str:
-    """Return the name of the field that holds the queue of ordered commands in this class.
-
-    That is `command_queue`, unless the user's class has declared a field of that name for its own
-    purposes.  The library then uses a spare field.
-    """
-    declared = getattr(getattr(model_class, "__attrs_attrs__", None), "command_queue", None)
-    is_library_field = declared is not None and _HOLDS_QUEUE in declared.metadata
-    return "command_queue" if is_library_field else "_spare_command_queue"
+    return getattr(model, "command_queue", ())
 
 
 def _check_command(value: object) -> None:

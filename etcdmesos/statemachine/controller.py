@@ -5,14 +5,11 @@ matches the model.  Finally, that state's `reconcile` actions decide which comma
 """
 
 import math
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from inspect import isasyncgenfunction, iscoroutinefunction
 from types import FunctionType, ModuleType
 from typing import Any, Self
-
-from attrs import evolve
 
 from etcdmesos.errors import IllegalEvent, InvariantBroken
 from etcdmesos.statemachine.asking import find_request, request_completed_by, with_request_completed
@@ -21,12 +18,11 @@ from etcdmesos.statemachine.context import (
     Durable,
     Stateful,
     StepContext,
-    queue_field,
     queue_of,
     with_fields,
 )
 from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
-from etcdmesos.statemachine.ordering import Queue, advance_queue, dispatch_in_order
+from etcdmesos.statemachine.ordering import advance_queue, dispatch_in_order
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import Command, Event, Exit, SaveFailed, Step, TimerFired
 from etcdmesos.statemachine.triggers import (
@@ -58,8 +54,6 @@ class Controller[C: StepContext[Any], M, R]:
     context: Callable[..., C] = StepContext  # type: ignore[assignment]
     """Creates the context of a step: StepContext, or your own subclass."""
     _is_variant = False
-    _old_function_names: Mapping[str, str] = {}
-    """The current name of each condition and action that an earlier release called otherwise."""
 
     def __init__(
         self,
@@ -85,8 +79,6 @@ class Controller[C: StepContext[Any], M, R]:
 
         Pass the model's class as `model` to check now that RecordText can store it.
         """
-        # A chart from an earlier release may use the old names of conditions and actions.
-        definition = self._with_current_names(definition)
         # `functions` is a shorthand, from which the separate tables and class lists are derived.
         if functions is not None:
             if events is None:
@@ -119,30 +111,6 @@ class Controller[C: StepContext[Any], M, R]:
             bind_functions(definition, actions, classes),
         )
 
-    def _current_name(self, name: str) -> str:
-        """Return the current name of a condition or action, and warn if `name` is an old one."""
-        current = self._old_function_names.get(name, name)
-        if current != name:
-            warnings.warn(f"{name} was renamed to {current}", DeprecationWarning, stacklevel=4)
-        return current
-
-    def _with_current_names(self, definition: Definition) -> Definition:
-        """Return `definition` with the old names of conditions and actions replaced by new ones.
-
-        A program may have its own copy of a chart from an earlier release, which uses old names.
-        """
-        if not self._old_function_names:
-            return definition
-        transitions = tuple(
-            evolve(
-                transition,
-                conditions=tuple(map(self._current_name, transition.conditions)),
-                before=tuple(map(self._current_name, transition.before)),
-            )
-            for transition in definition.transitions
-        )
-        return evolve(definition, transitions=transitions)
-
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
         """Process `event` at time `now`, in seconds on a clock that never goes backwards.
 
@@ -160,7 +128,6 @@ class Controller[C: StepContext[Any], M, R]:
         """
         variant = copy(self)
         chart = self.chart
-        functions = {self._current_name(name): function for name, function in functions.items()}
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
         # There are two tables of functions by name: the conditions and the actions.
@@ -168,7 +135,7 @@ class Controller[C: StepContext[Any], M, R]:
             {name: functions.get(name, function) for name, function in table.items()}
             for table in self._tables
         )
-        variant._bind(self._with_current_names(definition or chart.definition), *tables)
+        variant._bind(definition or chart.definition, *tables)
         variant._is_variant = True
         return variant
 
@@ -182,7 +149,7 @@ class Controller[C: StepContext[Any], M, R]:
         """Return the commands that the model's state requests, even those already in progress."""
         if isinstance(model, Stateful):
             # Forget earlier requests, because `ask` would skip those in progress or not yet due.
-            model = with_fields(model, {"commands_asked": (), queue_field(model): ()})
+            model = with_fields(model, {"commands_asked": (), "command_queue": ()})
         return _fire(self.chart, RECONCILE, self._create_context(model, TimerFired(), now)).commands
 
     def _create_context(self, model: M, event: Event, now: float) -> C:
@@ -303,7 +270,7 @@ def react[C: StepContext[Any]](chart: Chart[C], context: C) -> C:
     InvariantBroken if the automatic transitions keep changing the state.
     """
     if queue := queue_of(context.model):
-        context = _with_queue(context, advance_queue(queue, context.event, context.now))
+        context = context.update(command_queue=advance_queue(queue, context.event, context.now))
     context = _apply_event(chart, context)
     for _ in range(MOST_AUTOMATIC + 1):
         state = context.model.phase
@@ -324,16 +291,11 @@ def _apply_ordering[C: StepContext[Any]](context: C) -> C:
     if not queue and all(item.order_key is None for item in context.commands):
         return context
     queue, commands = dispatch_in_order(queue, context.commands, context.model.phase)
-    context = with_fields(_with_queue(context, queue), {"commands": commands})
+    context = with_fields(context.update(command_queue=queue), {"commands": commands})
     # A command whose outcome was lost releases its key at the time `until`.  No event announces
     # that, so set the timer.  For all other commands, `until` is infinite.
     next_release_at = min(entry.until for entry in queue)
     return context if next_release_at == math.inf else context.wake_by(next_release_at)
-
-
-def _with_queue[C: StepContext[Any]](context: C, queue: Queue) -> C:
-    """Return a copy of `context` whose model has this queue of ordered commands."""
-    return context.update(**{queue_field(context.model): queue})
 
 
 def _apply_event[C: StepContext[Any]](chart: Chart[C], context: C) -> C:

@@ -12,7 +12,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import BadChart
-from etcdmesos.statemachine.strict_yaml import Located, load
+from etcdmesos.statemachine.strict_yaml import load
 
 ANY = "*"
 ELSEWHERE = "elsewhere"
@@ -28,21 +28,6 @@ FIRED_BY_THE_CONTROLLER = {
     AUTOMATIC: "After every event, until no transition applies.",
     RECONCILE: "Once the state is settled.",
 }
-
-OLD_KEYS = {
-    "phases": "states",
-    "rows": "transitions",
-    "promises": "invariants",
-    "event": "trigger",
-    "in": "source",
-    "to": "dest",
-    "if": "conditions",
-    "do": "before",
-}
-"""The current name of each key that the first release used.  Its charts must still load."""
-OLD_TRIGGERS = {"reviewed": AUTOMATIC, "planned": RECONCILE}
-"""The first release's names for the controller's triggers.  Its charts list them under `reviews`,
-and use them like events."""
 
 
 @frozen(kw_only=True)
@@ -120,19 +105,10 @@ def parse(text: str, origin: str) -> Definition:
         load(text, origin),
         "the chart",
         required={"name", "about", "initial", "states", "events", "transitions"},
-        optional={"automatic", "reconcile", "reviews"}
-        | {"invariants", "final", "ignored", "impossible"},
+        optional={"automatic", "reconcile", "invariants", "final", "ignored", "impossible"},
     )
     states = reader.at_key(sections, "states").read_descriptions(sections["states"], "states")
     events = reader.at_key(sections, "events").read_descriptions(sections["events"], "events")
-    # The controller fires two built-in triggers, for the sections `automatic` and `reconcile`.  The
-    # first release's charts declare them in a section `reviews`, by their old names.
-    old_triggers = reader.read_descriptions(sections.get("reviews") or {}, "reviews")
-    if old_triggers:
-        built_in = {OLD_TRIGGERS.get(name, name): text for name, text in old_triggers.items()}
-        reader = evolve(reader, renamed_triggers=OLD_TRIGGERS)
-    else:
-        built_in = FIRED_BY_THE_CONTROLLER
     transitions = (
         *reader.read_transitions(sections["transitions"], "transitions", states),
         *reader.read_transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
@@ -155,8 +131,8 @@ def parse(text: str, origin: str) -> Definition:
         final=frozenset(
             reader.at_key(sections, "final").read_names(sections.get("final"), "final")
         ),
-        events={**events, **built_in},
-        automatic=frozenset(built_in),
+        events={**events, **FIRED_BY_THE_CONTROLLER},
+        automatic=frozenset(FIRED_BY_THE_CONTROLLER),
         transitions=transitions,
         ignored=tuple(_expand_elsewhere(entry, states, covered) for entry in ignored),
         impossible=tuple(_expand_elsewhere(entry, states, covered) for entry in impossible),
@@ -197,8 +173,6 @@ class _Reader:
     file: str
     line: int = 0
     """The line number, or 0 if it is unknown, as in a chart that is stored as JSON."""
-    renamed_triggers: Mapping[str, str] = field(factory=dict)
-    """The current name of each old trigger name that this chart uses."""
 
     @property
     def origin(self) -> str:
@@ -212,18 +186,15 @@ class _Reader:
     def read_mapping(
         self, data: Any, label: str, required: set[str], optional: set[str]
     ) -> Mapping[str, Any]:
-        """Check the keys of the mapping `data`, and return it with old key names translated."""
+        """Check the keys of the mapping `data`, and return it."""
         if not isinstance(data, dict):
             raise BadChart(f"{self.origin}: {label} is not a mapping")
-        keys: dict[str, Any] = {OLD_KEYS.get(str(k), str(k)): v for k, v in data.items()}
-        if len(keys) < len(data):  # two keys were translated to the same name
-            raise BadChart(f"{self.origin}: {label} uses both the old and the new name of a key")
-        if missing := sorted(required - set(keys)):
+        keys = set(map(str, data))
+        if missing := sorted(required - keys):
             raise BadChart(f"{self.origin}: {label} lacks {', '.join(missing)}")
-        if unknown := sorted(set(keys) - required - optional):
+        if unknown := sorted(keys - required - optional):
             raise BadChart(f"{self.origin}: {label} has unknown keys {', '.join(unknown)}")
-        lines = getattr(data, "lines", {})
-        return Located(keys, lines={OLD_KEYS.get(k, k): line for k, line in lines.items()})
+        return data
 
     def read_entries(self, data: Any, label: str) -> Iterable[tuple[_Reader, str, Any]]:
         """Return a reader, a label and the data for each entry of the list `data`."""
@@ -254,9 +225,7 @@ class _Reader:
             )
             if keys.get("late", False) not in (True, False):
                 raise BadChart(f"{reader.origin}: {entry_label}: late must be true or false")
-            triggers = (
-                (trigger,) if trigger else reader._read_triggers(keys["trigger"], entry_label)
-            )
+            triggers = (trigger,) if trigger else reader.read_names(keys["trigger"], entry_label)
             for entry_trigger in triggers:
                 yield Transition(
                     trigger=entry_trigger,
@@ -296,7 +265,7 @@ class _Reader:
             keys = reader.read_mapping(
                 entry, entry_label, {"trigger", "source", "why"}, optional=set()
             )
-            for trigger in reader._read_triggers(keys["trigger"], entry_label):
+            for trigger in reader.read_names(keys["trigger"], entry_label):
                 results.append(
                     NoTransition(
                         trigger=trigger,
@@ -308,15 +277,11 @@ class _Reader:
         return tuple(results)
 
     def _read_source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
-        """Read an entry's source states.  `*` and `any` mean all states."""
-        source = tuple(states) if data in (ANY, "any") else self.read_names(data, label)
+        """Read an entry's source states.  `*` means all states."""
+        source = tuple(states) if data == ANY else self.read_names(data, label)
         if not source:
             raise BadChart(f"{self.origin}: {label} names no state")
         return source
-
-    def _read_triggers(self, data: Any, label: str) -> Iterable[str]:
-        """Read an entry's triggers, and translate the old names."""
-        return (self.renamed_triggers.get(name, name) for name in self.read_names(data, label))
 
     def read_names(self, data: Any, label: str) -> tuple[str, ...]:
         """Read a name or a list of names."""

@@ -20,7 +20,7 @@ from etcdmesos.errors import (
     StoreForbidden,
 )
 from etcdmesos.statemachine.asking import request_completed_by, with_request_completed
-from etcdmesos.statemachine.context import Durable, queue_field, queue_of, with_fields
+from etcdmesos.statemachine.context import Durable, queue_of, with_fields
 from etcdmesos.statemachine.ordering import advance_queue
 from etcdmesos.statemachine.ports import CommandPort
 from etcdmesos.statemachine.saving import Read, Save, StoreView
@@ -171,7 +171,7 @@ def _with_unknown_outcome[M](model: M, event: Event, now: float) -> M:
     If the event completed a command, that command counts as finished with an unknown outcome.
     """
     if queue := queue_of(model):
-        model = with_fields(model, {queue_field(model): advance_queue(queue, event, now)})
+        model = with_fields(model, {"command_queue": advance_queue(queue, event, now)})
     requests = getattr(model, "commands_asked", ())
     if (completed := request_completed_by(requests, event)) is None:
         return model

@@ -27,7 +27,6 @@ from etcdmesos.statemachine.faults import (
 )
 from etcdmesos.statemachine.hints import accepts
 from etcdmesos.statemachine.step import Command, Event
-from etcdmesos.statemachine.triggers import OUTCOMES
 from etcdmesos.statemachine.virtual_process import Answers, VirtualProcess
 
 __all__ = ["Broken", "World", "faulty_world"]
@@ -175,16 +174,6 @@ class World(VirtualProcess, RuleBasedStateMachine):
             self.dies_after_save = False
             return self._save_crash
         return self._random_faults.for_save(SAVE_FAULTS) if self._random_faults else None
-
-    def end_in(self, event: Event, asked_while: str) -> None:
-        """Deliver an `event` that completes a command.  A subclass calls this from its own rules.
-
-        First call `forget` for the command, and pass the state that it returns as `asked_while`.
-        """
-        if isinstance(event, OUTCOMES):
-            self._deliver_outcome(event, event.command, asked_while)
-        else:
-            self.take(event)
 
     def _would_misattribute(self, outcome: Event, command: Command, requested_in: str) -> bool:
         """Return whether the controller would take `outcome` for that of another command."""

@@ -167,10 +167,9 @@ def test_the_proxy_validates_its_own_config_keys_and_rejects_scheduler_keys(file
             proxy.run([f"-config={file}"])
 
 
-def test_the_config_flag_does_not_make_an_abbreviation_of_connect_timeout_ambiguous():
-    """Whether argparse accepts abbreviations depends on Python's version."""
-    with pytest.raises(BadUsage, match=r"^(-connect-timeout: 'x' is not a time|unrecognized)"):
-        proxy.run(["-con", "x"])
+def test_a_flag_cannot_be_abbreviated():
+    with pytest.raises(BadUsage, match=r"^unrecognized arguments: -connect x"):
+        proxy.run(["-connect", "x"])
 
 
 @given(st.text("a:-[]{},&*!|>?'\"#%\\ \t\n", max_size=30))

@@ -59,10 +59,9 @@ def known_names():
     """Return the names that any file may mention."""
     all_names = {*OTHERS, *dir(builtins), *keyword.kwlist}
     for path in SOURCES:
-        if path.name != "released_names.py":  # it lists obsolete names
-            _, names, words = parsed(path)
-            all_names |= names | {token for token in words if not PLAIN.fullmatch(token)}
-            all_names |= {path.stem, path.parent.name}
+        _, names, words = parsed(path)
+        all_names |= names | {token for token in words if not PLAIN.fullmatch(token)}
+        all_names |= {path.stem, path.parent.name}
     for chart in (ROOT / "statecharts").glob("*.yaml"):
         definition = yaml.safe_load(chart.read_text(encoding="utf-8"))
         all_names |= {chart.stem, *definition, *definition["states"], *definition["events"]}

@@ -22,21 +22,9 @@ def test_the_architecture_page_links_to_every_statechart_and_the_safety_checks(t
 def test_invariants_have_the_same_numbers_in_the_docs_and_in_violation_messages():
     page = (ROOT / "docs" / "internals/invariants.md").read_text()
     for number, invariant in enumerate(Invariant, 1):
-        # A row has the number, perhaps an older identifier in parentheses, and the text.
-        row = rf"^\| {number}( \(\S+\))? \| {re.escape(invariant.quote)} \|"
+        row = rf"^\| {number} \| {re.escape(invariant.quote)} \|"
         assert re.search(row, page, re.MULTILINE)
         assert str(Violation(invariant, "oracle", "")).startswith(f"invariant {number} (")
-
-
-def test_released_identifiers_of_invariants_keep_their_meaning():
-    """`number` is the identifier that earlier releases printed.
-
-    A plain one must still be printed.
-    """
-    assert (Invariant.RESTORE.number, Invariant.FENCED.number) == ("B4", "5.1")
-    for invariant in Invariant:
-        if invariant.number.isdigit():
-            assert str(invariant) == f"invariant {invariant.number}"
 
 
 @pytest.mark.parametrize(

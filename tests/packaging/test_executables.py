@@ -187,7 +187,7 @@ def test_changing_scheduler_code_does_not_change_the_executor_binary(
     for name, line in {
         "cli/flag_names.py": "ALL_FLAG_NAMES += ('new-flag',)",
         "cluster/controller.py": "NEW = 1",
-        "_compat/released_names.py": "NEW = 1",
+        "__init__.py": "NEW = 1",
         "statecharts/cluster.md": "A new sentence.",
         "statecharts/cluster.yaml": "new: 1",
         "_version.py": "VERSION = '0.2.99999'",

@@ -124,7 +124,6 @@ def test_one_pip_command_installs_the_library_from_git(
     modules = modules_in(site, "etcdmesos")
     listed = {
         "etcdmesos",
-        "etcdmesos._compat",
         "etcdmesos.simulation",
         "etcdmesos.simulation.engine",
         *LIBRARY["tool"]["setuptools"]["py-modules"],

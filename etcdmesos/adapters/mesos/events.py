@@ -145,9 +145,8 @@ class SubscriptionEvents:
             task_status = evolve(task_status, message=operation_error)
         self._post_unless_ended(e.TaskUpdated(status=task_status))
 
-    def operationStatusUpdate(self, _driver: Any, _status: Json) -> None:  # noqa: N802
+    def operationStatusUpdate(self, _driver: Any, status: Json) -> None:  # noqa: N802
         """Acknowledge a RESERVE or CREATE status, and save any error for the task's update."""
-        status = _status  # keeps the parameter name that earlier releases had
         if status.get("uuid") and self._acknowledge_operation is not None:
             self._acknowledge_operation(status)
         # This scheduler's operation IDs have the form OPERATION-TASK_ID.

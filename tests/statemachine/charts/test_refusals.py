@@ -9,7 +9,7 @@ import yaml
 from etcdmesos.errors import BadChart
 from etcdmesos.statemachine.chart import Chart
 from etcdmesos.statemachine.controller import Controller, functions_defined_in
-from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, parse
+from etcdmesos.statemachine.definition import AUTOMATIC, parse
 from etcdmesos.statemachine.step import Command, Event
 from tests.statemachine.charts.lamp import LAMP_CHART
 
@@ -40,7 +40,6 @@ def test_the_valid_chart_that_the_other_tests_modify_loads():
         ("name: lamp", "nmae: lamp\nname: lamp", "unknown keys nmae"),
         ("  dark: No light.", "  dark: 5", "states must map names to descriptions"),
         ("states:\n", "states: [dark]\nmore:\n", "unknown keys more"),
-        ("states:\n", "phases: {dark: x}\nstates:\n", "both the old and the new name of a key"),
         ("final: [broken]", "final: 5", "final: expected a name or a list of names"),
         ("invariants: [It never burns.]", "invariants: 5", "invariants: expected a name or a list"),
         ("impossible:\n", "impossible: {a: b}\nmore:\n", "unknown keys more"),
@@ -270,46 +269,3 @@ def test_the_error_names_a_chart_section_that_should_be_a_list_but_is_not(sectio
         text = "\n".join([*lines[:start], f"{section}: {other}", *lines[end:]])
         with pytest.raises(BadChart, match=f"{section} is not a list"):
             parse(text, ORIGIN)
-
-
-RELEASED = """
-name: lamp
-about: A lamp.
-initial: dark
-promises: [It never burns.]
-phases:
-  dark: No light.
-  bright: Light.
-  broken: For good.
-final: [broken]
-events:
-  pressed: The button was pressed.
-  struck: A hammer came down.
-  asked: A visitor asked.
-reviews:
-  reviewed: Does the phase still fit?
-  planned: What is to be asked of the outside?
-rows:
-  - {event: pressed, in: dark, to: bright, if: has_power, do: count, why: lit}
-  - {event: pressed, in: dark, do: count, why: no power}
-  - {event: pressed, in: bright, to: dark, why: a switch has two ways}
-  - {event: struck, in: [dark, bright], to: broken, why: glass}
-  - {event: reviewed, in: [dark, bright], to: broken, if: [has_power, worn], why: all ends}
-  - {event: planned, in: bright, do: draw_power, why: light needs it}
-ignored:
-  - {event: [asked], in: any, why: lamps do not talk}
-  - {event: [reviewed, planned], in: broken, why: nothing is left to do}
-impossible:
-  - {event: [pressed, struck], in: broken, why: it is gone}
-"""
-
-
-def test_charts_of_the_first_release_load():
-    """RELEASED is LAMP_CHART with the older keys, and with the automatic steps listed as events."""
-    old, new = parse(RELEASED, ORIGIN), parse(LAMP_CHART, ORIGIN)
-    assert old.transitions == new.transitions
-    assert (old.states, old.invariants, old.final) == (new.states, new.invariants, new.final)
-    assert old.automatic == new.automatic == {AUTOMATIC, RECONCILE}
-    # The context counts the presses, and the lamp breaks after more than 9.
-    assert load_chart(RELEASED).fire("dark", AUTOMATIC, 12).state == "broken"
-    assert load_chart(RELEASED).fire("dark", AUTOMATIC, 1).state == "dark"
