@@ -26,7 +26,7 @@ from etcdmesos.executor.model import ExecutorRecord
 from tests.adapters.sandbox.wal_files import FIRST_RECORDS, write_log
 from tests.cluster import make
 from tests.deployment.commands import INIT_FLAGS, init
-from tests.released.old_repository import OLD_REPOSITORY
+from tests.released.stored_data import OLD_REPOSITORY
 from tests.support.free_ports import free_port
 from tests.support.power_cut import durable_writes
 

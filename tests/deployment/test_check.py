@@ -38,8 +38,8 @@ from tests.deployment.commands import (
 )
 from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.stand import BIN
+from tests.released.stored_data import OLD_REPOSITORY
 from tests.support import real_mesos, real_zookeeper
-from tests.support.fetching import PROJECT
 from tests.support.real_etcd import binary
 from tests.support.waiting import LIMIT, until
 
@@ -317,7 +317,7 @@ def test_the_check_looks_for_the_newest_known_backup_and_its_key(config, tmp_pat
     assert checks_with("FAILED", lines) == []
     assert f"which has changed from {target}" in lines["cluster"]
 
-    stored = PROJECT / "tests/released/repository-8a2d5d6/shop/20261229T041101Z-4a93ba9e-g1-e1.db"
+    stored = OLD_REPOSITORY / "shop/20261229T041101Z-4a93ba9e-g1-e1.db"
     manifest = stored.with_suffix(".json").read_text().replace(stored.stem, name)
     (tmp_path / "backups/shop").mkdir(parents=True, exist_ok=True)
     (tmp_path / f"backups/shop/{name}.json").write_text(manifest)
@@ -356,7 +356,7 @@ def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
     (tmp_path / "ca.crt").write_bytes(authority.certificate)
     (tmp_path / "ca.key").write_bytes(authority.key)
     (tmp_path / "token").chmod(0o644)
-    shutil.copytree(PROJECT / "tests/released/repository-8a2d5d6", tmp_path / "backups")
+    shutil.copytree(OLD_REPOSITORY, tmp_path / "backups")
     lines = check(config, "-cluster-size=2", "-backup-private-key-file=", "-sandbox-disk-limit=256")
     expected = {
         "settings": "chmod o=",

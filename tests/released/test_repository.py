@@ -15,7 +15,7 @@ from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import Source
 from etcdmesos.backups.timelines import Ending
-from tests.released.old_repository import OLD_REPOSITORY
+from tests.released.stored_data import OLD_REPOSITORY
 
 ANSWERS = json.loads((OLD_REPOSITORY / "moments.json").read_text())
 MOMENTS = [

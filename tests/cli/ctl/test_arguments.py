@@ -18,7 +18,7 @@ from tests.adapters.mesos.scripted_master import ScriptedMaster
 from tests.cli.ctl.command_lines import BACKUP, EXTERNAL_MEMBER, REQUESTS
 from tests.cli.ctl.operating import BACKED_UP, LOST, cluster_after
 from tests.cluster import backed_up
-from tests.released.old_repository import OLD_REPOSITORY
+from tests.released.stored_data import OLD_REPOSITORY
 
 KEY_RESTORES = {
     f"restore {BACKUP} -at=5 -prefix=/orders/2 -delete-newer -without-backup": {

@@ -10,7 +10,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.cli.flags import parse
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from tests.cli.ctl.operating import BACKED_UP, cluster_after
-from tests.released.old_repository import OLD_REPOSITORY
+from tests.released.stored_data import OLD_REPOSITORY
 
 READS = f"-backup-url=file://{OLD_REPOSITORY} -cluster-name=shop"
 READS += f" -backup-private-key-file={OLD_REPOSITORY}/test-only.key"

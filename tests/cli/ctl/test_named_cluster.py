@@ -9,7 +9,7 @@ from etcdmesos.cli import ctl
 from etcdmesos.errors import BadUsage
 from tests.cli.ctl.command_lines import REQUESTS
 from tests.cli.ctl.operating import BACKED_UP, cluster_after
-from tests.released.old_repository import OLD_REPOSITORY
+from tests.released.stored_data import OLD_REPOSITORY
 
 
 @pytest.fixture
