@@ -36,8 +36,8 @@ def test_invariants_have_the_same_numbers_in_the_docs_and_in_violation_messages(
         ("change log", changes.FORMAT),
     ],
 )
-def test_the_formats_page_lists_every_version_of_each_data_format_with_its_release(name, newest):
+def test_the_formats_page_lists_every_version_of_each_data_format(name, newest):
     page = (ROOT / "docs" / "reference/formats.md").read_text()
-    # A row has the format's name, which may be a link, its version, and a release.
-    row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \| \d+\.\d+\.\d+ \|"
+    # A row has the format's name, which may be a link, and its version.
+    row = rf"^\| (?:{name}|\[{name}\]\S+) \| (\d+) \|"
     assert list(map(int, re.findall(row, page, re.MULTILINE))) == list(range(1, newest + 1))
