@@ -12,11 +12,12 @@ import sys
 import time
 import urllib.parse
 from collections.abc import Callable
-from typing import IO, TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from http.client import HTTPConnection as Connection
-    from http.client import HTTPResponse as Response
+from typing import IO, Any
+lazy import gzip
+lazy import pwd
+lazy import tarfile
+lazy import zipfile
+lazy from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 
 _BUFFER_BYTES = 1 << 20
 _REDIRECTS_MAX = 10
@@ -109,8 +110,6 @@ def copy(source: str, target: str) -> None:
 
 
 def _download(url: str, target: str, timeout_seconds: float) -> None:
-    import http.client
-
     try:
         connection, response = request("GET", url, timeout_seconds)
         with contextlib.closing(connection), open(target, "wb", buffering=0) as file:
@@ -120,20 +119,18 @@ def _download(url: str, target: str, timeout_seconds: float) -> None:
             while count := response.readinto(buffer):
                 received += count
                 file.write(buffer[:count])
-    except (http.client.HTTPException, ValueError) as error:
+    except (HTTPException, ValueError) as error:
         raise FetchError(f"Error downloading resource: {error!r}") from error
     if expected is not None and received != expected:
         raise FetchError(f"Error downloading resource: {received} of {expected} bytes")
 
 
-def request(method: str, url: str, timeout_seconds: float) -> tuple[Connection, Response]:
+def request(method: str, url: str, timeout_seconds: float) -> tuple[HTTPConnection, HTTPResponse]:
     """Send a request and follow redirects.  Raises FetchError unless the final status is 200."""
-    import http.client
-
     for _ in range(_REDIRECTS_MAX):
         parts = urllib.parse.urlsplit(url)
         secure = parts.scheme == "https"
-        connection_class = http.client.HTTPSConnection if secure else http.client.HTTPConnection
+        connection_class = HTTPSConnection if secure else HTTPConnection
         connection = connection_class(parts.netloc, timeout=timeout_seconds)
         path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         connection.putrequest(method, path, skip_accept_encoding=True)
@@ -162,9 +159,6 @@ def _extract(archive: str, sandbox: str) -> None:
         unpack = _gunzip
     else:
         return
-    import tarfile
-    import zipfile
-
     try:
         unpack(archive, sandbox)
     except (tarfile.TarError, zipfile.BadZipFile, EOFError) as error:
@@ -172,17 +166,11 @@ def _extract(archive: str, sandbox: str) -> None:
 
 
 def _untar(archive: str, sandbox: str) -> None:
-    import tarfile
-
     with tarfile.open(archive) as tar:
-        # Python before 3.11.4, such as Debian 12's, has no filters.
-        tar.extraction_filter = getattr(tarfile, "tar_filter", None)
-        tar.extractall(sandbox)  # noqa: S202 - the sandbox's owner chose the archive
+        tar.extractall(sandbox, filter="tar")
 
 
 def _unzip(archive: str, sandbox: str) -> None:
-    import zipfile
-
     with zipfile.ZipFile(archive) as opened:
         for member in opened.infolist():
             path = opened.extract(member, sandbox)
@@ -193,8 +181,6 @@ def _unzip(archive: str, sandbox: str) -> None:
 
 
 def _gunzip(archive: str, _sandbox: str) -> None:
-    import gzip
-
     with gzip.open(archive) as packed, open(os.path.splitext(archive)[0], "wb") as plain:
         while piece := packed.read(_BUFFER_BYTES):
             plain.write(piece)
@@ -203,8 +189,6 @@ def _gunzip(archive: str, _sandbox: str) -> None:
 
 def _chown_recursively(sandbox: str, user: str) -> None:
     """Make the task's user the owner of everything in the sandbox."""
-    import pwd
-
     account = pwd.getpwnam(user)
     for folder, _, files in os.walk(sandbox):
         for path in (folder, *(os.path.join(folder, name) for name in files)):

@@ -12,6 +12,8 @@ import os
 import signal
 import sys
 import time
+lazy import inspect
+lazy import subprocess
 
 _KILL_TIMEOUT_SECONDS = 30.0
 """A process that waits for a broken disk may never exit."""
@@ -135,9 +137,6 @@ class Watchdog:
 
     def __init__(self, work_dir: str) -> None:
         """Start the watchdog.  It also kills any container with a sandbox under `work_dir`."""
-        import inspect
-        import subprocess
-
         read_fd, self._pipe = os.pipe()
         # Run a copy, because this module may be in a zip file, where it cannot run as a script.
         script = os.path.join(work_dir, "watchdog.py")

@@ -10,10 +10,12 @@ An executor's start-up time delays every repair, so this file imports little.
 import contextlib
 import json
 import os
+import pwd
 import signal
 import sys
 import warnings  # noqa: F401 - execvpe imports it, and would not find it under another root
 from typing import Any
+lazy import ctypes
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SUPPORTED_FIELDS = {"command", "environment", "working_directory", "user", "supplementary_groups"}
@@ -131,8 +133,6 @@ def change_root(root: str, sandbox: str = "") -> None:
 
     If `sandbox` is set, mount that outside folder at SANDBOX, and make it the working directory.
     """
-    import ctypes
-
     libc = ctypes.CDLL(None, use_errno=True)
 
     def check(status: int) -> None:
@@ -160,8 +160,6 @@ def redirect(descriptor: int, path: str, flags: int) -> None:
 
 def switch_user(user: str, groups: list[int] | None) -> None:
     """Drop root privileges to `user`, who also becomes the owner of stdout and stderr."""
-    import pwd
-
     account = pwd.getpwnam(user)
     for descriptor in (1, 2):
         os.fchown(descriptor, account.pw_uid, account.pw_gid)

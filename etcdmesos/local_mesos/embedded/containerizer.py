@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
+from typing import IO, Any
 
 from etcdmesos.local_mesos.embedded.launcher import CommandExecutor, Container, Containers
 from etcdmesos.local_mesos.fetching import (
@@ -27,14 +27,11 @@ from etcdmesos.local_mesos.fetching import (
     request,
     write_log,
 )
+from etcdmesos.local_mesos.model.agent import Agent
 from etcdmesos.local_mesos.model.executors import NEVER_STARTED
 from etcdmesos.local_mesos.model.process import AgentSettings, Json, Stream
 from etcdmesos.local_mesos.model.resources import TaggedKind, format_duration, volume_id_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Task
-
-if TYPE_CHECKING:
-    from etcdmesos.local_mesos.model.agent import Agent
-
 
 FETCH_STALL_TIMEOUT_SECONDS = 60.0
 """A fetch fails if the server is silent for this long."""

@@ -1,16 +1,11 @@
 """The control API's actions on the embedded Mesos, which inject faults for tests and demos."""
 
-from typing import TYPE_CHECKING
-
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.control_server import ControlServer, requested_agent, seconds_field
 from etcdmesos.local_mesos.embedded.link import Direction
 from etcdmesos.local_mesos.model.process import Json
-
-if TYPE_CHECKING:
-    from etcdmesos.local_mesos.embedded.daemons import Agent
-    from etcdmesos.local_mesos.embedded.mesos import EmbeddedMesos
-
+lazy from etcdmesos.local_mesos.embedded.daemons import Agent
+lazy from etcdmesos.local_mesos.embedded.mesos import EmbeddedMesos
 
 _DIRECTIONS: tuple[Direction, ...] = ("to_agent", "to_master", "to_scheduler")
 

@@ -12,16 +12,13 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdmesos.local_mesos import process_tree
 from etcdmesos.local_mesos.model import tasks
+from etcdmesos.local_mesos.model.agent import Agent
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.tasks import Executor
 from etcdmesos.local_mesos.process_tree import Watchdog
-
-if TYPE_CHECKING:
-    from etcdmesos.local_mesos.model.agent import Agent
 
 
 class Container:

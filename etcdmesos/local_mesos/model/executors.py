@@ -1,7 +1,6 @@
 """The life cycle of executors on an agent, and the status updates that the agent generates."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdmesos.local_mesos.model import tasks
 from etcdmesos.local_mesos.model.messages import (
@@ -16,9 +15,7 @@ from etcdmesos.local_mesos.model.messages import (
 from etcdmesos.local_mesos.model.process import Json
 from etcdmesos.local_mesos.model.resources import format_duration
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Task, Termination
-
-if TYPE_CHECKING:
-    from etcdmesos.local_mesos.model.agent import Agent
+lazy from etcdmesos.local_mesos.model.agent import Agent
 
 # Wait statuses of containers that never had a process of their own.
 NEVER_STARTED = -1

@@ -12,6 +12,7 @@ from etcdmesos.local_mesos.model import resources
 from etcdmesos.local_mesos.model.process import Json, JsonView, Stream
 from etcdmesos.local_mesos.model.resources import Resources
 
+# Not lazy: defining a class with fields would import it, in a cycle.
 if TYPE_CHECKING:
     from etcdmesos.local_mesos.model.messages import UpdateStream
 

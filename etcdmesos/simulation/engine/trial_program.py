@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import define, frozen
 
@@ -50,9 +50,7 @@ from etcdmesos.statemachine.step import (
     Step,
     TimerFired,
 )
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.trial import Trial
+lazy from etcdmesos.simulation.trial import Trial
 
 PORT = 1
 CALL_TIMEOUT_SECONDS = 5.0

@@ -1,15 +1,12 @@
 """Machines reboot with new addresses, and keep their names and disks."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

@@ -1,7 +1,7 @@
 """The base class and the registry of the cluster's faults, and helpers that they share."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from attrs import frozen
 
@@ -10,10 +10,7 @@ from etcdmesos.protocol import orders
 from etcdmesos.simulation import accidents
 from etcdmesos.simulation.accidents import chosen
 from etcdmesos.statemachine.step import Command
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 __all__ = ["Fault", "chosen", "registered"]
 

@@ -1,7 +1,6 @@
 """Faults that affect the change log, and the operator's commands that use it."""
 
 import contextlib
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -17,9 +16,7 @@ from etcdmesos.simulation.faults.base import (
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.simulated.etcd.log import Kind
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 GROUP = "change_log"
 FETCHES_PER_CLOSURE = 12

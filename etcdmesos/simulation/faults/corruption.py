@@ -1,15 +1,13 @@
 """A fault that changes a member's data without any error."""
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault, chosen
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 ALARMS = ("none", "none", "none", "unnamed", "right", "wrong")
 """Whether etcd's own check raises CORRUPT, and which member it names."""

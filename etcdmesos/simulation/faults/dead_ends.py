@@ -5,7 +5,7 @@ Their damage outlasts `World.heal`, so the scheduler or its advice must lead bac
 
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from attrs import frozen
 
@@ -19,9 +19,7 @@ from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
 from etcdmesos.simulation.faults.records import RecordLost, has_served
 from etcdmesos.simulation.faults.returning_data import BOOT_SECONDS, all_or_all_but_one
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 GC_DELAY_SECONDS = 300.0
 """The agents' `--gc_delay`.  Mesos' default of a week would outlast every run."""

@@ -1,15 +1,13 @@
 """Full disks and slow replays of etcd's log.  No disk is lost, so no data may be lost."""
 
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from attrs import frozen
 
+from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.faults.base import Fault, chosen
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.engine.hosts import Host
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.world import World
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+lazy from etcdmesos.simulation.world import World
 
 DISK_WATCH_INTERVAL = 60.0
 """Seconds between two checks of its disk by an agent.  If the disk is more than 90 % full, the

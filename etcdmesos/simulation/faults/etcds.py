@@ -1,9 +1,8 @@
 """Faults of etcd processes, of the disks under them, and of the executors that run them."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
+from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.faults.base import (
     Fault,
     NeedsAgent,
@@ -12,11 +11,8 @@ from etcdmesos.simulation.faults.base import (
     NeedsThreeExecutors,
     chosen,
 )
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.engine.hosts import Host
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.world import World
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

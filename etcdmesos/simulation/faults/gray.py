@@ -4,15 +4,12 @@ Two faults here only look like gray failures: the scheduler must not act on them
 """
 
 import math
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
+from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.faults.base import Fault, chosen
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.engine.hosts import Host
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 EXTRA_SECONDS = (10.0, 45.0, 90.0, 150.0, 420.0)
 """A fault here lasts longer by one of these, because the scheduler waits minutes to replace."""

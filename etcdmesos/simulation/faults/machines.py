@@ -1,7 +1,6 @@
 """Faults of machines: agents and their hosts, power, disks and volumes."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -14,11 +13,9 @@ from etcdmesos.simulation.faults.base import (
     chosen,
 )
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.simulation.simulated.mesos.master import MASTER
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 class _NeedsRunningAgent:

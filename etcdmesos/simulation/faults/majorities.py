@@ -4,7 +4,6 @@ Faults during a reseed are in `recoveries`.
 """
 
 from itertools import product
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -16,10 +15,8 @@ from etcdmesos.simulation.faults.base import (
     cut_links,
     scheduler_agent_links,
 )
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-    from etcdmesos.simulation.world import World
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

@@ -1,7 +1,6 @@
 """Faults of the Mesos master, its offers and status updates, and its maintenance schedule."""
 
 import math
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -10,9 +9,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.mesos.offers import InverseOffer, Unavailability
 from etcdmesos.simulation.faults.base import Fault, NeedsExecutor, NeedsMaster, chosen
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

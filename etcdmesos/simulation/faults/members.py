@@ -1,7 +1,6 @@
 """Faults during the replacement of a member, and manual changes to etcd's member list."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -17,12 +16,10 @@ from etcdmesos.simulation.faults.base import (
     chosen,
     cut_links,
 )
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
 from etcdmesos.statemachine.step import Command
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 MEMBERSHIP_CHANGES = (AddLearner, PromoteLearner, RemoveMember)
 CUT_SECONDS = 6.0

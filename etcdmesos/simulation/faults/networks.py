@@ -1,16 +1,13 @@
 """Faults of the network between any two machines, in one direction or both."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
 from etcdmesos.simulation.accidents import disturb_messages
 from etcdmesos.simulation.engine.network import Message
 from etcdmesos.simulation.faults.base import Fault, NeedsAgent, chosen, cut_links
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 class _NeedsLink:

@@ -1,10 +1,9 @@
 """Operators' commands, changes to etcd's authentication, and faults of external members."""
 
-from typing import TYPE_CHECKING
-
 from attrs import evolve, frozen
 
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
+from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.faults.base import (
     Fault,
     NeedsExecutor,
@@ -17,10 +16,7 @@ from etcdmesos.simulation.faults.masters import (
     schedule_maintenance,
     send_inverse_offer,
 )
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.engine.hosts import Host
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 UNDO_DELAY_FACTOR = 4.0
 """The operator undoes a change after this many times `seconds`."""

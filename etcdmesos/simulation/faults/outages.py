@@ -1,7 +1,6 @@
 """Outages that last for minutes, and power cuts after which machines return one by one."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -20,9 +19,7 @@ from etcdmesos.simulation.faults.majorities import (
 from etcdmesos.simulation.faults.masters import MasterAway
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.faults.schedulers import StoreAway
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 OUTAGE_SECONDS = 200.0
 """This is longer than the scheduler waits for a seed member to serve."""

@@ -1,15 +1,11 @@
 """Faults that mislead the proxy, or leave it without its scheduler."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.majorities import MajorityKilled
 from etcdmesos.simulation.faults.records import RecordRolledBack
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 MIN_FAULT_SECONDS = 120.0
 """A fault must last this long to show that the proxy fails to serve during it."""

@@ -1,15 +1,11 @@
 """Faults in which the record is lost or rolled back, or a scheduler restarts without a flag."""
 
-from typing import TYPE_CHECKING
-
 from attrs import evolve, frozen
 
 from etcdmesos.simulation.facts import Stored
 from etcdmesos.simulation.faults.base import Fault, chosen
 from etcdmesos.simulation.faults.machines import PowerCut
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

@@ -1,7 +1,6 @@
 """Faults during reseeds, restores and backups, and the operator's requests for them."""
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
@@ -25,10 +24,7 @@ from etcdmesos.simulation.faults.majorities import (
 )
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.statemachine.step import Command
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 SEND_SECONDS = 0.05
 """Seconds that a command needs to reach the master."""

@@ -1,15 +1,12 @@
 """Faults in which data returns after the scheduler has declared it lost."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
 from etcdmesos.simulation.faults.majorities import hosts_with_executors, long_outage_seconds
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 BOOT_SECONDS = 5.0
 

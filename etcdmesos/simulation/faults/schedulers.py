@@ -1,19 +1,14 @@
 """Faults of the scheduler's process, and of ZooKeeper, where its record is."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.simulation.faults.base import Fault, NeedsScheduler, cut_links
 from etcdmesos.simulation.simulated.mesos.master import MASTER as MASTER_ADDRESS
+from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
 from etcdmesos.simulation.simulated.zookeeper.service import ADDRESS as ZOOKEEPER_ADDRESS
 from etcdmesos.statemachine.step import Command
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 MASTER, _ = MASTER_ADDRESS
 ZOOKEEPER, _ = ZOOKEEPER_ADDRESS

@@ -1,14 +1,10 @@
 """A backup target that answers, but does not show its backups."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
 from etcdmesos.simulation.faults.base import Fault
 from etcdmesos.simulation.faults.outages import OUTAGE_SECONDS
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen(kw_only=True)

@@ -4,8 +4,6 @@ The truth comes from the etcd processes and the network, not from the scheduler'
 is judged here: see `oracles/headline.py`.
 """
 
-from typing import TYPE_CHECKING
-
 from etcdmesos.cluster.health.availability import availability
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
@@ -16,10 +14,7 @@ from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.facts import HeadlineRead
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 POLL_SECONDS = 1.0
 

@@ -8,7 +8,6 @@ import itertools
 import math
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
@@ -27,6 +26,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.advice_facts import LatestRequested
 from etcdmesos.simulation.engine.hosts import DiskContent, Host
 from etcdmesos.simulation.engine.network import address_of
+from etcdmesos.simulation.observers.member_watch import MemberWatch
 from etcdmesos.simulation.observers.reach_watch import ReachWatch
 from etcdmesos.simulation.oracles.books import sandbox_of
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT as BACKUPS
@@ -34,11 +34,7 @@ from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory, Snapshot
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.statemachine.step import Command, Event
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.observers.member_watch import MemberWatch
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 MOUNT_DETECTION_SECONDS = 30.0
 """Nothing announces a mount, so a scheduler may act on outdated information for this long."""

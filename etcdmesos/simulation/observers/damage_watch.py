@@ -4,21 +4,17 @@ It never reads the record.  Nothing is judged here: see `oracles/corruption.py`.
 """
 
 from collections import Counter
-from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.simulation.facts import DamageChanged
 from etcdmesos.simulation.faults.corruption import DataDiffers
+from etcdmesos.simulation.observers.member_watch import MemberWatch
 from etcdmesos.simulation.oracles.knowledge import FRESH_INTERVALS
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.observers.member_watch import MemberWatch
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 POLL_SECONDS = 1.0
 RECOVERY_SECONDS = 30.0

@@ -7,17 +7,14 @@ The truth comes from the etcd processes, the disks and the network.  Nothing is 
 import math
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.state.commands import Defragment, Kill
 from etcdmesos.cluster.state.record import BY_SLOWNESS, ChangeKind, Role
 from etcdmesos.simulation import facts as f
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.world import World
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+lazy from etcdmesos.simulation.world import World
 
 POLL_SECONDS = 1.0
 

@@ -3,14 +3,10 @@
 Nothing is judged here: see `oracles/harm.py`.
 """
 
-from typing import TYPE_CHECKING
-
 from etcdmesos.cluster.state.commands import MoveLeader, RemoveMember
+from etcdmesos.proxy.routing import Endpoint
 from etcdmesos.simulation.facts import CommandSent, Disrupted, EtcdEnded, Fact
-
-if TYPE_CHECKING:
-    from etcdmesos.proxy.routing import Endpoint
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 POLL_SECONDS = 0.25
 """This is well below the time between two checks of a member by the simulated proxy."""

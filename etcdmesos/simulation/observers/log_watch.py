@@ -6,7 +6,6 @@ It never reads the follower's state.  Nothing is judged here: see `oracles/chang
 import math
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from etcdmesos.backups.changes import Segment
 from etcdmesos.backups.manifest import LOG_SUFFIX, Manifest, origin_in, origin_of
@@ -18,15 +17,12 @@ from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.simulated.backups.segments import StoredSegment, keys_by_revision
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START, Storage
+from etcdmesos.simulation.simulated.backups.watch import Watch
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import hex_id
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.backups.watch import Watch
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 MAX_LAG_SECONDS = 1.0
 """A watched member lags if it lacks a write this long after the commit."""

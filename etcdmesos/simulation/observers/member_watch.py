@@ -3,8 +3,6 @@
 The truth comes from the etcd processes, not from the scheduler.  Nothing is judged here.
 """
 
-from typing import TYPE_CHECKING
-
 from attrs import define
 
 from etcdmesos.cluster.queries.quorum import quorum
@@ -15,9 +13,7 @@ from etcdmesos.simulation.oracles.knowledge import readdressed_members
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry
 from etcdmesos.simulation.simulated.etcd.members import READY_PERCENT, Member, hex_id
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @define

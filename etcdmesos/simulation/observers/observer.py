@@ -5,7 +5,6 @@ It checks nothing and changes nothing.
 """
 
 import json
-from typing import TYPE_CHECKING
 
 from attrs import define, evolve
 
@@ -41,11 +40,9 @@ from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import cluster_id, hex_id, initial_members
 from etcdmesos.simulation.simulated.executor.host import find_data
 from etcdmesos.simulation.simulated.mesos.master import Call
+from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
 from etcdmesos.statemachine.step import Event, Step
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.scheduler.host import SchedulerHost
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 __all__ = ["Observer", "WatchedExecutor"]
 

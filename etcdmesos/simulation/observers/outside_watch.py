@@ -1,7 +1,6 @@
 """Looks at the cluster from outside: reads the status as an operator, and writes as a client."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.state.model import Model
@@ -11,9 +10,7 @@ from etcdmesos.simulation import facts as f
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.operator import TIMEOUT
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 WRITE_ATTEMPTS = 6
 """A client retries, because routine work such as hashing may block a member for seconds."""

@@ -7,17 +7,13 @@ keeps the scheduler from looking.  Nothing is judged here.
 import itertools
 import math
 from collections import defaultdict
-from typing import TYPE_CHECKING
 
 from attrs import define
 
+from etcdmesos.simulation.engine.hosts import Host
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT as BACKUPS
 from etcdmesos.simulation.simulated.mesos.master import MASTER
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.engine.hosts import Host
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 POLL_SECONDS = 1.0
 DETECTION_SECONDS = 10.0

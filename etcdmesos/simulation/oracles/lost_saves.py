@@ -5,16 +5,14 @@ never the acknowledged writes or what disks and backups hold.
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from etcdmesos.cluster.migration.members import OWN_MEMBER_NAME
 from etcdmesos.cluster.state.record import Member, Record, task_number
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.simulation import facts as f
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.oracles.books import Ledger
+lazy from etcdmesos.simulation.oracles.books import Ledger
 
 PER_FRAMEWORK = (
     "launched", "generation_of", "directory_of", "with_data", "generation_of_token",

@@ -9,7 +9,6 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from attrs import evolve
 
@@ -26,9 +25,7 @@ from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.facts import Fact, Stepped
 from etcdmesos.simulation.simulated.advised_steps import AdvisedStep, advised_steps, steps_in
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 STATUS_POLL_SECONDS = 20.0
 """The interval at which the operator reads the scheduler's status."""

@@ -6,7 +6,6 @@ controls them.
 
 import shlex
 from random import Random
-from typing import TYPE_CHECKING
 
 from attrs import define
 
@@ -16,10 +15,7 @@ from etcdmesos.cluster.state.record import Role
 from etcdmesos.cluster.status.migration import external_start_command
 from etcdmesos.simulation.simulated.etcd import EtcdOptions, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.data_directory import DataDirectory
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 PEER_PORT = 2380
 CLIENT_PORT = 2379

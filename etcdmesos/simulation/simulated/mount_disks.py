@@ -1,15 +1,11 @@
 """Agents with MOUNT disks.  The first disk of each has the data of an unrelated framework."""
 
-from typing import TYPE_CHECKING
-
 from etcdmesos.cluster.state.commands import DestroyVolumes, Launch, Teardown
 from etcdmesos.cluster.state.record import task_number
 from etcdmesos.local_mesos.model.resources import NONE, Resources
 from etcdmesos.mesos.resources import disk_root
 from etcdmesos.simulation.facts import Fact, MasterCallExecuted, MountDiskUsed
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 RECLAIM_SECONDS = 45.0
 """The neighbour takes this long to reserve its disk again after an agent has forgotten it."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import evolve
 
@@ -47,10 +47,7 @@ from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.world import Alarm
 from etcdmesos.simulation.simulated.mesos.options import FrameworkInfo
 from etcdmesos.statemachine.step import Event
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 # The workload writes unique keys through the members that the scheduler announces, and records the
 # acknowledged writes.  Like a real client it trusts only `/members`, and keeps the last response

@@ -1,7 +1,6 @@
 """The operations that the sweep interrupts: their options, how they start, and when they finish."""
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from attrs import evolve, frozen
 
@@ -12,11 +11,8 @@ from etcdmesos.simulation.faults.operations import MembersRolledOn
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.executor.host import ExecutorHost
-    from etcdmesos.simulation.world import World
-
+from etcdmesos.simulation.simulated.executor.host import ExecutorHost
+lazy from etcdmesos.simulation.world import World
 
 PLAIN = Options(
     seed=1,

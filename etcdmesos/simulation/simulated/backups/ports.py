@@ -51,6 +51,7 @@ from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 
+# Not lazy: defining a class with fields would import it, in a cycle.
 if TYPE_CHECKING:
     from etcdmesos.simulation.world import World
 

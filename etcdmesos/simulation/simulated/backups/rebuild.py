@@ -1,7 +1,5 @@
 """Builds a point-in-time snapshot: the simulated counterpart of `adapters.backups.rebuild`."""
 
-from typing import TYPE_CHECKING
-
 from attrs import evolve
 
 from etcdmesos.adapters.backups.rebuild import Rebuilt
@@ -15,9 +13,7 @@ from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.simulation.simulated.backups.segments import keys_by_revision
 from etcdmesos.simulation.simulated.backups.storage import Storage
 from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 def check_and_rebuild(

@@ -5,7 +5,7 @@ A snapshot is taken at one instant, but its transfer takes seconds, during which
 
 import hashlib
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import define, evolve
 
@@ -30,10 +30,7 @@ from etcdmesos.simulation.simulated.etcd.world import EtcdClient
 from etcdmesos.simulation.simulated.mesos.agent import Container
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
-
+lazy from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 
 SNAPSHOT_TIMEOUT = 20.0
 _TRANSFER_SECONDS = (0.3, 9.0)

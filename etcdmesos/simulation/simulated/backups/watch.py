@@ -5,7 +5,6 @@ member's process, and it cannot begin below the member's compaction.
 """
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.change_log.model import ReadChanges
@@ -15,10 +14,7 @@ from etcdmesos.simulation.engine.network import address_of
 from etcdmesos.simulation.simulated.backups.segments import put_revision
 from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 _DELIVERY_SECONDS = (0.001, 0.1)
 """The range of the time from a member applying a write until the scheduler has it."""

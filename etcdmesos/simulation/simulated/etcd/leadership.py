@@ -6,17 +6,14 @@ are lost only when a link goes down, and they are sent again when it reconnects.
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import define
 
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.simulated.etcd.log import CONFIGURATION_KINDS, Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import quorum
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd.raft import Raft
-
+lazy from etcdmesos.simulation.simulated.etcd.raft import Raft
 
 _MAX_ENTRIES_PER_APPEND = 1000
 _SNAPSHOT_SECONDS = (0.001, 0.03)

@@ -5,12 +5,10 @@ module does not interpret entries.
 """
 
 import enum
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from etcdmesos.simulation.invariants import ImpossibleWorld
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd.state import State
+lazy from etcdmesos.simulation.simulated.etcd.state import State
 
 
 class Kind(enum.IntEnum):

@@ -2,17 +2,14 @@
 
 import hashlib
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from attrs import evolve, frozen
 
 from etcdmesos.simulation.engine.network import Exchange
 from etcdmesos.simulation.simulated.etcd.log import Kind
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
-    from etcdmesos.simulation.simulated.etcd.server import Server
-
+lazy from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
+lazy from etcdmesos.simulation.simulated.etcd.server import Server
 
 _INVALID_ARGUMENT = 3
 _NOT_FOUND = 5

@@ -6,7 +6,7 @@ client API is in `server`, and the startup is in `boot`.
 
 import enum
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.engine.hosts import Host
@@ -18,10 +18,7 @@ from etcdmesos.simulation.simulated.etcd.raft import Raft
 from etcdmesos.simulation.simulated.etcd.runtime import Links, Role
 from etcdmesos.simulation.simulated.etcd.server import Server
 from etcdmesos.simulation.simulated.etcd.state import Flip
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd.world import EtcdWorld
-
+lazy from etcdmesos.simulation.simulated.etcd.world import EtcdWorld
 
 KILLED = -9
 TERMINATED = -15

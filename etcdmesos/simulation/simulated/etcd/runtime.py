@@ -14,6 +14,7 @@ from etcdmesos.simulation.engine.clock import Clock, Timer
 from etcdmesos.simulation.simulated.etcd.log import Entry
 from etcdmesos.simulation.simulated.etcd.members import HEALTHY_SECONDS, Member
 
+# Not lazy: defining a class with fields would import it, in a cycle.
 if TYPE_CHECKING:
     from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
     from etcdmesos.simulation.simulated.etcd.raft import Raft

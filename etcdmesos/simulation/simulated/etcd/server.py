@@ -6,7 +6,7 @@ then, if their clients still wait.  Membership changes are in `members.Reconfigu
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from attrs import evolve
 
@@ -19,10 +19,7 @@ from etcdmesos.simulation.simulated.etcd.data_directory import Snapshot
 from etcdmesos.simulation.simulated.etcd.log import Entry, Kind
 from etcdmesos.simulation.simulated.etcd.members import Reconfiguration, hex_id
 from etcdmesos.simulation.simulated.etcd.state import NOSPACE
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
-
+lazy from etcdmesos.simulation.simulated.etcd.process import EtcdProcess
 
 REQUEST_SECONDS = 7.0
 """etcd's own request timeout: 5 s plus two election timeouts."""

@@ -5,8 +5,6 @@ the proxy could serve is taken from the etcd processes, the network and the Meso
 the proxy.  Nothing is judged here: see `oracles/proxy.py`.
 """
 
-from typing import TYPE_CHECKING
-
 from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.state.commands import Teardown
@@ -16,10 +14,8 @@ from etcdmesos.simulation.simulated.etcd import EtcdClient, EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.mesos.master import MASTER
 from etcdmesos.simulation.simulated.operator import TIMEOUT
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.proxy.host import ProxyHost
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+lazy from etcdmesos.simulation.world import World
 
 WRITE_INTERVAL = 3.0
 

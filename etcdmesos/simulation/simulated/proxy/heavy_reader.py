@@ -1,11 +1,8 @@
 """A client of the proxy whose load follows it from member to member.  It is not a fault."""
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.etcd import EtcdProcess
-    from etcdmesos.simulation.simulated.proxy.host import ProxyHost
-    from etcdmesos.simulation.world import World
+from etcdmesos.simulation.simulated.etcd import EtcdProcess
+from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+lazy from etcdmesos.simulation.world import World
 
 READ_INTERVAL = 0.5
 DELAY_SECONDS = (1.0, 3.0)

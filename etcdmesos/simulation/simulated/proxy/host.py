@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import cache
-from typing import TYPE_CHECKING
 
 from etcdmesos.locator.finder import Finder, LookupTarget
 from etcdmesos.proxy.controller import Controller
@@ -27,9 +26,7 @@ from etcdmesos.simulation.simulated.proxy.sources import SimulatedSources
 from etcdmesos.simulation.simulated.proxy.staging import Staging
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, Event, Step
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 ADDRESS = "localhost:2379"
 SETTINGS = Settings(

@@ -5,7 +5,7 @@ the present state of the world, and the time that it would take is added up for 
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn
 
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.status import report
@@ -19,10 +19,8 @@ from etcdmesos.simulation.simulated.etcd import EtcdProcess
 from etcdmesos.simulation.simulated.etcd.members import hex_id
 from etcdmesos.simulation.simulated.etcd.world import listed_member
 from etcdmesos.simulation.simulated.mesos.master import MASTER
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.simulated.proxy.host import ProxyHost
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.simulated.proxy.host import ProxyHost
+lazy from etcdmesos.simulation.world import World
 
 SCHEDULER_TIMEOUT = 2.0
 MASTER_TIMEOUT = 40.0

@@ -1,13 +1,11 @@
 """Another framework, whose cluster has the same name as ours and always serves."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from etcdmesos.simulation.engine.hosts import Hosts
 from etcdmesos.simulation.simulated.etcd import EtcdOptions, EtcdWorld
 from etcdmesos.simulation.simulated.etcd.members import hex_id
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 NAME = "staging"
 MEMBER = EtcdOptions(

@@ -4,7 +4,6 @@ This module connects the real controller to simulated ports.  It does not judge 
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from attrs import evolve
 
@@ -42,10 +41,7 @@ from etcdmesos.simulation.simulated.scheduler.etcd_port import EtcdPort
 from etcdmesos.simulation.simulated.zookeeper.record_store import Election, ZooKeeperRecord
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event, Step
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
-
+lazy from etcdmesos.simulation.world import World
 
 # Member certificates: the counterparts of `adapters.certificates.port` and `member_identity`.  Only
 # the exchange is simulated, so a certificate is just the name of its key.

@@ -1,14 +1,10 @@
 """The history of the record's znode, so that a fault can restore an old ZooKeeper backup."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.simulation.simulated.zookeeper.service import Znode
-
-if TYPE_CHECKING:
-    from etcdmesos.simulation.world import World
+lazy from etcdmesos.simulation.world import World
 
 
 @frozen
