@@ -1,8 +1,16 @@
-"""The examples of docs/library/client.md."""
+"""The examples of docs/library/client.md, as they are today and as they were released."""
+
+import pytest
 
 from tests.support.pages import blocks
 
-CONNECT, REQUEST, WAIT, DRY_RUN, RESTORE_KEYS, LOST_WRITES = blocks("library/client.md")
+both_versions = pytest.mark.parametrize("released", [False, True], ids=["today", "released"])
+
+
+def examples(released):
+    """Return the page's code blocks by name."""
+    names = ("connect", "request", "wait", "dry_run", "restore_keys", "lost_writes")
+    return dict(zip(names, blocks("library/client.md", released=released), strict=True))
 
 
 def run(example, **names):

@@ -42,7 +42,8 @@ def cluster_and_client(story, token=TOKEN):
             yield stage, client
 
 
-def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsys):
+@manual.both_versions
+def test_the_manuals_example_code_replaces_a_member(released, tmp_path, monkeypatch, capsys):
     """The test runs four code blocks of docs/library/client.md.
 
     They print the members, request the replacement of etcd-2, wait for it, and preview a reseed,
@@ -50,11 +51,12 @@ def test_the_manuals_example_code_replaces_a_member(tmp_path, monkeypatch, capsy
     """
     monkeypatch.chdir(tmp_path)
     (tmp_path / "token").write_text(TOKEN)
+    code = manual.examples(released)
     with cluster_after("given healthy") as stage:
-        connect = manual.CONNECT.replace("127.0.0.1:23400", stage.environment["ETCD_MESOS_ADMIN"])
-        names = manual.run(connect + manual.REQUEST)
+        connect = code["connect"].replace("127.0.0.1:23400", stage.environment["ETCD_MESOS_ADMIN"])
+        names = manual.run(connect + code["request"])
         stage.play(REPLACEMENT)
-        names = manual.run(manual.WAIT + manual.DRY_RUN, **names)
+        names = manual.run(code["wait"] + code["dry_run"], **names)
     *members, _accepted, result, refusal = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in members] == ["etcd-1", "etcd-2", "etcd-3"]
     assert (result, refusal) == ("etcd-2 has been replaced", names["preview"].refused)

@@ -58,15 +58,17 @@ def client(etcd_site):
         yield Client(ClientConfig(admin=scheduler.address))
 
 
+@manual.both_versions
 def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
-    etcd_site, client, capsys, caplog
+    released, etcd_site, client, capsys, caplog
 ):
     """The snapshot has /orders/1, /orders/2 and /other as "old", and etcd has only /orders/2.
 
     The example in docs/library/client.md restores /orders/, and prints the created and the
     overwritten keys.  The client has no token, so no backup is taken first.
     """
-    example = manual.RESTORE_KEYS.replace("/backups/monday.db", str(etcd_site.snapshot))
+    example = manual.examples(released)["restore_keys"]
+    example = example.replace("/backups/monday.db", str(etcd_site.snapshot))
     result = manual.run(example, client=client)["result"]
     assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
     assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "old"}
@@ -74,13 +76,14 @@ def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
     assert "no backup is taken first" in caplog.text
 
 
-def test_the_manuals_example_code_recovers_lost_writes(etcd_site, client, capsys):
+@manual.both_versions
+def test_the_manuals_example_code_recovers_lost_writes(released, etcd_site, client, capsys):
     """The former member "old" has /orders/1 and /orders/2, and etcd has a newer /orders/2.
 
     The example in docs/library/client.md prints whether each key has changed since, and puts back
     only the unchanged one.
     """
-    result = manual.run(manual.LOST_WRITES, client=client)["recovered"]
+    result = manual.run(manual.examples(released)["lost_writes"], client=client)["recovered"]
     assert capsys.readouterr() == ("old b'/orders/1' False\nold b'/orders/2' True\n", "")
     assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "new"}
     assert result.changed_since.first == (b"/orders/2",)
