@@ -1,15 +1,55 @@
 """etcd-mesos: runs an etcd cluster on Mesos and keeps it alive.
 
-You can use these modules in your own programs:
+    from etcdmesos import Client, Scheduler, discover
 
-    etcdmesos.discovery       finds a cluster, and follows it when its members move
-    etcdmesos.statemachine    controllers as state machines that survive crashes
-    etcdmesos.simulation      runs the scheduler through simulated failures
-
-docs/library/names.md lists their public names.  None is imported here, so that the executor,
-which must stay small and start quickly, pays only for what it uses.
+docs/library/names.md lists the public names.  Each is imported when it is first used, so a program
+pays only for what it needs.  The project's own code imports them from their modules.
 """
 
 from etcdmesos import version
+lazy from etcdmesos.client.admin import Client, ClientConfig
+lazy from etcdmesos.client.key_restore import plan_key_restore
+lazy from etcdmesos.client.keys import KeysConfig
+lazy from etcdmesos.client.lost_writes import plan_lost_writes
+lazy from etcdmesos.client.operation import Operation
+lazy from etcdmesos.client.status import Status
+lazy from etcdmesos.daemons.executor import Executor, ExecutorConfig
+lazy from etcdmesos.daemons.proxy import Proxy, ProxyConfig
+lazy from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
+lazy from etcdmesos.discovery import (
+    Cluster,
+    Credentials,
+    Discovery,
+    NotFound,
+    connect,
+    discover,
+    watch,
+)
+lazy from etcdmesos.errors import BadUsage, EtcdMesosError
+
+__all__ = [
+    "BadUsage",
+    "Client",
+    "ClientConfig",
+    "Cluster",
+    "Credentials",
+    "Discovery",
+    "EtcdMesosError",
+    "Executor",
+    "ExecutorConfig",
+    "KeysConfig",
+    "NotFound",
+    "Operation",
+    "Proxy",
+    "ProxyConfig",
+    "Scheduler",
+    "SchedulerConfig",
+    "Status",
+    "connect",
+    "discover",
+    "plan_key_restore",
+    "plan_lost_writes",
+    "watch",
+]
 
 __version__ = version.VERSION

@@ -12,8 +12,7 @@ from pathlib import Path
 from lock_election import LockElection
 from sqlite_store import SqliteStore
 
-from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
-from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos import BadUsage, EtcdMesosError, Scheduler, SchedulerConfig
 
 
 def run(arguments: argparse.Namespace) -> None:

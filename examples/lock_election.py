@@ -6,8 +6,7 @@ from pathlib import Path
 
 from etcdmesos.cluster.state.events import LeaderSeen, LeadershipGained
 from etcdmesos.daemons.scheduler import Contender
-from etcdmesos.statemachine.ports import Post
-from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine import Event, Post
 
 RETRY_SECONDS = 0.5
 

@@ -66,6 +66,9 @@ class Executable:
     """The pattern for the files of statecharts/ that are bundled."""
 
 
+EXPORTERS = ("etcdmesos", "etcdmesos.statemachine")
+"""The packages that offer the library's names by lazy imports, which no executable uses."""
+
 EXECUTABLES = {
     "etcd-mesos-scheduler": Executable(
         "etcdmesos.cli.scheduler",
@@ -89,8 +92,8 @@ EXECUTABLES = {
         ),
         for_agents=True,
         # Any change in this file needs a rollout, so it omits what changes with other programs:
-        # the names that `etcdmesos` exports, the version, and their flags and charts.
-        empty_modules=("etcdmesos", "etcdmesos._version", "etcdmesos.cli.flag_names"),
+        # the names that the library exports, the version, and their flags and charts.
+        empty_modules=(*EXPORTERS, "etcdmesos._version", "etcdmesos.cli.flag_names"),
         charts="executor.yaml",
     ),
     "etcd-mesos-local": Executable("etcdmesos.cli.local"),
@@ -279,6 +282,8 @@ def find_imports(module: str, path: Path) -> Iterator[str]:
     package = module if path.name == "__init__.py" else module.rpartition(".")[0]
     for node in runtime_nodes(ast.parse(path.read_bytes(), str(path))):
         match node:
+            case ast.ImportFrom(is_lazy=1) if module in EXPORTERS:
+                pass
             case ast.Import(names=names):
                 yield from (name.name for name in names)
             case ast.ImportFrom(module=source, names=names, level=level):

@@ -6,9 +6,7 @@ import sys
 
 from canary import AbortAsked, ErrorsRead, ReadErrors, Rollout, SetWeight, chart, controller, start
 
-from etcdmesos.statemachine.aio import AsyncRuntime, Coroutines
-from etcdmesos.statemachine.record_file import RecordFile
-from etcdmesos.statemachine.runtime import unix_time
+from etcdmesos.statemachine import AsyncRuntime, Coroutines, RecordFile, unix_time
 
 
 async def run(*command: str) -> bytes:

@@ -3,10 +3,7 @@
 from canary import HOSTS, AbortAsked, ErrorsRead, Rollout, SetWeight, controller, start
 
 from etcdmesos.simulation.trial import Trial, simulate
-from etcdmesos.statemachine.environment import Environment, happens
-from etcdmesos.statemachine.exploration import explore
-from etcdmesos.statemachine.step import Command, Event
-from etcdmesos.statemachine.testing import faulty_world
+from etcdmesos.statemachine import Command, Environment, Event, explore, faulty_world, happens
 
 
 class Balancers(Environment):

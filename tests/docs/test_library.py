@@ -3,21 +3,43 @@
 import ast
 import importlib
 import re
+import subprocess
+import sys
+
+import pytest
 
 from tests.docs.manual_pages import ROOT
+from tests.support.pages import public_names
 
-
-def public_names():
-    """Return (module, name) for each name in the page's tables."""
-    page = (ROOT / "docs" / "library/names.md").read_text()
-    rows = re.findall(r"^\| `(etcdmesos[\w.]+)` \| (.*?) \|", page, re.MULTILINE)
-    assert len(rows) > 10
-    return {(module, name) for module, names in rows for name in re.findall(r"`(\w+)`", names)}
+PAGE = (ROOT / "docs/library/names.md").read_text()
+STATEMACHINE = {
+    *(name for module, name in public_names(PAGE) if module.startswith("etcdmesos.statemachine.")),
+    *("BadChart", "EtcdMesosError", "IllegalEvent", "InvariantBroken"),
+}
+PUBLIC = public_names(PAGE) | {("etcdmesos.statemachine", name) for name in STATEMACHINE}
 
 
 def test_every_public_name_exists():
-    for module, name in public_names():
+    for module, name in PUBLIC:
         assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
+
+
+@pytest.mark.parametrize("package", ["etcdmesos", "etcdmesos.statemachine"])
+def test_a_package_exports_exactly_the_listed_names(package):
+    listed = {name for module, name in PUBLIC if module == package}
+    assert set(importlib.import_module(package).__all__) == listed
+
+
+def test_the_short_imports_load_only_what_is_used():
+    program = """
+import sys
+import etcdmesos.statemachine
+print(*(name for name in sys.modules if name.startswith("etcdmesos") and "version" not in name))
+from etcdmesos.statemachine import Controller, explore
+print(*{"hypothesis", "etcdmesos.cluster"} & sys.modules.keys())
+"""
+    output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
+    assert output == "etcdmesos etcdmesos.statemachine\n\n"
 
 
 def test_the_examples_import_only_public_names():
@@ -29,6 +51,6 @@ def test_the_examples_import_only_public_names():
         if isinstance(node, ast.Import | ast.ImportFrom)
         for alias in node.names
     }
-    own_imports = {pair for pair in imported if re.match(r"etcdmesos\.(?!errors$)", pair[0])}
-    assert ("etcdmesos.daemons.scheduler", "Scheduler") in own_imports
-    assert own_imports - public_names() == set()
+    own_imports = {pair for pair in imported if re.match(r"etcdmesos(?!\.errors$)", pair[0])}
+    assert ("etcdmesos", "Scheduler") in own_imports
+    assert own_imports - PUBLIC == set()

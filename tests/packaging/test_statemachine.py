@@ -29,10 +29,7 @@ transitions:
   - {trigger: pressed, source: lit, dest: dark, why: the user leaves}
 """
 CONTROLLER = f"""
-from etcdmesos.statemachine.context import Durable
-from etcdmesos.statemachine.controller import Controller
-from etcdmesos.statemachine.definition import parse
-from etcdmesos.statemachine.step import Event
+from etcdmesos.statemachine import Controller, Durable, Event, parse
 
 class Pressed(Event): ...
 
