@@ -29,8 +29,8 @@ class DaemonFailed(EtcdMesosError):
 
 
 class BadChart(EtcdMesosError):
-    """A state chart is invalid.  The message names the file, the row and the mistake.  Daemons
-    exit with status 2."""
+    """A state chart is invalid.  The message has a line for each mistake, with its place in the
+    file.  Daemons exit with status 2."""
 
 
 class IllegalEvent(EtcdMesosError):

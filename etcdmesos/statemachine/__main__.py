@@ -8,8 +8,9 @@ import sys
 from pathlib import Path
 
 from etcdmesos.errors import BadChart
-from etcdmesos.statemachine.definition import parse
+from etcdmesos.statemachine.definition import examine_file
 from etcdmesos.statemachine.picture import markdown
+from etcdmesos.statemachine.problems import refuse
 
 
 def main() -> None:
@@ -38,7 +39,9 @@ def _write_or_check_page(chart: Path, check: bool) -> str:
     if page == chart:
         return f"{chart}: is a Markdown page, not a chart"
     try:
-        content = markdown(parse(chart.read_text(encoding="utf-8"), str(chart)))
+        definition, problems = examine_file(chart)
+        refuse(problems)
+        content = markdown(definition)
         if not check:
             page.write_text(content, encoding="utf-8")
         elif not page.is_file() or page.read_text(encoding="utf-8") != content:
@@ -46,7 +49,7 @@ def _write_or_check_page(chart: Path, check: bool) -> str:
     except BadChart as error:
         return str(error)
     except UnicodeDecodeError:
-        return f"{chart}: is not valid UTF-8"
+        return f"{page}: is not valid UTF-8"
     except OSError as error:
         return f"{error.filename or chart}: {error.strerror}"
     return ""

@@ -10,15 +10,16 @@ one.  The controller defines the context, and this module never looks inside it.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from inspect import iscoroutinefunction, unwrap
 from typing import Any
 
 import transitions
 from attrs import frozen
 
-from etcdmesos.errors import BadChart, IllegalEvent
+from etcdmesos.errors import IllegalEvent
 from etcdmesos.statemachine.definition import Definition, NoTransition, Transition
+from etcdmesos.statemachine.problems import Problem, possibly_meant, refuse
 
 # It logs every callback at INFO.
 logging.getLogger("transitions").setLevel(logging.WARNING)  # noqa: TID251
@@ -50,9 +51,13 @@ class Chart[C]:
         definition: Definition,
         conditions: Mapping[str, Condition[C]],
         actions: Mapping[str, Action[C]],
+        problems: Iterable[Problem] = (),
     ) -> None:
-        """Bind the chart.  Raises BadChart if a condition or an action is unknown or never used."""
-        _check_names(definition, conditions, actions)
+        """Bind the chart.  Raises BadChart if a condition or an action is unknown or never used.
+
+        `problems` are the mistakes that the caller has found, which the same error reports.
+        """
+        refuse([*problems, *_name_problems(definition, conditions, actions)])
         self.definition = definition
         self.conditions = conditions
         self.actions = actions
@@ -156,34 +161,26 @@ def _actions_callback[C](transition: Transition, actions: list[Action[C]]) -> Ca
     return run_actions
 
 
-def _check_names(
+def _name_problems(
     definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
-) -> None:
-    """Raise BadChart if a condition or an action is unknown, is `async`, or is never used."""
-    condition_uses = [(name, t) for t in definition.transitions for name in t.conditions]
-    action_uses = [(name, t) for t in definition.transitions for name in t.before]
-    _check_functions("condition", conditions, condition_uses, definition.origin)
-    _check_functions("action", actions, action_uses, definition.origin)
-
-
-def _check_functions(
-    kind: str, functions: Mapping[str, Any], uses: list[tuple[str, Transition]], origin: str
-) -> None:
-    """Raise BadChart unless `uses` names exactly the `functions`, and none of them is `async`.
-
-    For the message, `kind` is "condition" or "action", and `origin` names the chart.
-    """
-    for name, transition in uses:
-        if name not in functions:
-            raise BadChart(f"{transition.place}: unknown {kind} {name}")
-        if iscoroutinefunction(functions[name]) or iscoroutinefunction(unwrap(functions[name])):
-            message = (
-                f"{kind} {name} is never awaited: define it with `def`, and do I/O in commands"
-            )
-            raise BadChart(f"{transition.place}: {message}")
-    unused = sorted(set(functions) - {name for name, _ in uses})
-    if unused:
-        raise BadChart(f"{origin}: {kind} {', '.join(unused)} is never used")
+) -> Iterator[Problem]:
+    """Yield a problem for each condition or action that is unknown, `async`, or never used."""
+    condition_uses = [(name, t.place) for t in definition.transitions for name in t.conditions]
+    action_uses = [(name, t.place) for t in definition.transitions for name in t.before]
+    for kind, functions, uses in (
+        ("condition", conditions, condition_uses),
+        ("action", actions, action_uses),
+    ):
+        for name, place in uses:
+            if name not in functions:
+                yield place, f"unknown {kind} {name}: define it, or correct the name"
+            elif iscoroutinefunction(functions[name]) or iscoroutinefunction(
+                unwrap(functions[name])
+            ):
+                advice = "define it with `def`, and do I/O in commands"
+                yield place, f"{kind} {name} is never awaited: {advice}"
+        if unused := functions.keys() - possibly_meant((name for name, _ in uses), functions):
+            yield definition.origin, f"{kind} {', '.join(sorted(unused))} is never used"
 
 
 def _reasons_by_state_and_event(entries: Iterable[NoTransition]) -> Mapping[tuple[str, str], str]:

@@ -5,11 +5,13 @@ matches the model.  Finally, that state's `reconcile` actions decide which comma
 """
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from copy import copy
 from inspect import isasyncgenfunction, iscoroutinefunction
 from types import FunctionType, ModuleType
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
+
+from attrs import evolve
 
 from etcdmesos.errors import IllegalEvent, InvariantBroken
 from etcdmesos.statemachine.asking import find_request, request_completed_by, with_request_completed
@@ -21,17 +23,22 @@ from etcdmesos.statemachine.context import (
     queue_of,
     with_fields,
 )
-from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition
+from etcdmesos.statemachine.definition import AUTOMATIC, RECONCILE, Definition, examine_file
 from etcdmesos.statemachine.ordering import advance_queue, dispatch_in_order
+from etcdmesos.statemachine.problems import Problem
 from etcdmesos.statemachine.record_types import saved_types
 from etcdmesos.statemachine.step import Command, Event, Exit, SaveFailed, Step, TimerFired
 from etcdmesos.statemachine.triggers import (
     OUTCOMES,
     bind_functions,
-    check_events,
     event_name,
+    event_problems,
+    known_triggers,
     outcome_trigger,
 )
+
+if TYPE_CHECKING:
+    from os import PathLike
 
 MOST_AUTOMATIC = 4
 """The most automatic transitions that one event may cause.  More would be a loop in the chart."""
@@ -57,7 +64,7 @@ class Controller[C: StepContext[Any], M, R]:
 
     def __init__(
         self,
-        definition: Definition,
+        definition: Definition | str | PathLike[str],
         conditions: Mapping[str, Callable[..., bool]] | None = None,
         actions: Mapping[str, Callable[..., C]] | None = None,
         invariants: Iterable[Invariant[M, R]] = (),
@@ -68,7 +75,8 @@ class Controller[C: StepContext[Any], M, R]:
     ) -> None:
         """Check the chart, and bind it to its conditions and actions.
 
-        Raises BadChart if the chart is invalid, and TypeError if `model` cannot be saved.
+        `definition` is the path of the chart's file, or the result of `parse`.  Raises BadChart
+        with all mistakes of the chart, and TypeError if `model` cannot be saved.
 
         Conditions and actions are looked up in `functions`, such as `globals()`.  You can instead
         pass two separate tables, and the chart must then use every entry.
@@ -79,6 +87,9 @@ class Controller[C: StepContext[Any], M, R]:
 
         Pass the model's class as `model` to check now that RecordText can store it.
         """
+        problems: list[Problem] = []
+        if not isinstance(definition, Definition):
+            definition, problems = examine_file(definition)
         # `functions` is a shorthand, from which the separate tables and class lists are derived.
         if functions is not None:
             if events is None:
@@ -90,26 +101,39 @@ class Controller[C: StepContext[Any], M, R]:
             actions = _pick_functions(action_names, functions)
         self.commands = tuple(commands)
         self.events = tuple(events or ())
+        unknown_events: set[str] = set()
         if events is not None:  # the event classes were passed, or found in `functions`
-            check_events(definition, self.events, self.commands)
+            known = known_triggers(self.events, self.commands)
+            unknown_events = definition.events.keys() - known
+            problems += event_problems(definition, self.events, known)
+        self._bind(definition, conditions or {}, actions or {}, problems, unknown_events)
         if model and issubclass(model, Durable) and not model.custom_format:
             saved_types(model, self.commands)  # raises TypeError if a field cannot be stored
         self._invariants = tuple(invariants)
         if any(iscoroutinefunction(f) or isasyncgenfunction(f) for f in self._invariants):
             raise TypeError("an invariant is never awaited: define it with `def`, not `async def`")
-        self._bind(definition, conditions or {}, actions or {})
 
     def _bind(
-        self, definition: Definition, conditions: Mapping[str, Any], actions: Mapping[str, Any]
+        self,
+        definition: Definition,
+        conditions: Mapping[str, Any],
+        actions: Mapping[str, Any],
+        problems: Iterable[Problem] = (),
+        unknown_events: Container[str] = (),
     ) -> None:
-        """Build `chart` from the definition and the tables of conditions and actions."""
+        """Build `chart` from the definition and the tables of conditions and actions.
+
+        Raises BadChart with these `problems` and any further ones.
+        """
         self._tables = (conditions, actions)
         classes = (*self.events, *self.commands)
-        self.chart: Chart[C] = Chart(
-            definition,
-            bind_functions(definition, conditions, classes),
-            bind_functions(definition, actions, classes),
-        )
+        # An event without a class fits no annotation, so leave it out of that check.
+        events = {name: "" for name in definition.events if name not in unknown_events}
+        checked = evolve(definition, events=events)
+        found = list(problems)
+        conditions = bind_functions(checked, conditions, classes, found)
+        actions = bind_functions(checked, actions, classes, found)
+        self.chart: Chart[C] = Chart(definition, conditions, actions, found)
 
     def step(self, model: M, event: Event, now: float) -> Step[M, R]:
         """Process `event` at time `now`, in seconds on a clock that never goes backwards.
@@ -130,12 +154,11 @@ class Controller[C: StepContext[Any], M, R]:
         chart = self.chart
         if unknown := functions.keys() - chart.conditions.keys() - chart.actions.keys():
             raise TypeError(f"the chart has no {', '.join(sorted(unknown))}")
-        # There are two tables of functions by name: the conditions and the actions.
-        tables = (
+        conditions, actions = (
             {name: functions.get(name, function) for name, function in table.items()}
             for table in self._tables
         )
-        variant._bind(definition or chart.definition, *tables)
+        variant._bind(definition or chart.definition, conditions, actions)
         variant._is_variant = True
         return variant
 

@@ -1,4 +1,4 @@
-"""Parses a chart from YAML and validates it.  An error names the line of the first mistake.
+"""Parses a chart from YAML and validates it.  An error names the line of every mistake.
 
 Transitions use the terms of `transitions`, the library that runs them: trigger, source, dest,
 conditions and before.  Conditions and actions are only names here.  `chart.py` resolves them to
@@ -6,13 +6,17 @@ functions and runs them.
 """
 
 import pkgutil
-from collections.abc import Container, Iterable, Mapping
-from typing import Any
+from collections.abc import Container, Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, Any
 
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import BadChart
-from etcdmesos.statemachine.strict_yaml import load
+from etcdmesos.statemachine.problems import UNREADABLE, Problem, possibly_meant, refuse, suggestion
+from etcdmesos.statemachine.strict_yaml import Located, load
+
+if TYPE_CHECKING:
+    from os import PathLike
 
 ANY = "*"
 ELSEWHERE = "elsewhere"
@@ -87,6 +91,11 @@ class Definition:
         """Return the file and line of a section, or of a name in that section."""
         return self.places.get((section, name), self.origin)
 
+    @property
+    def entries(self) -> tuple[Transition | NoTransition, ...]:
+        """Return the transitions, and the entries under `ignored` and `impossible`."""
+        return (*self.transitions, *self.ignored, *self.impossible)
+
     def transitions_of(self, state: str, trigger: str) -> tuple[Transition, ...]:
         """Return the transitions for `trigger` in `state`, in the order in which they are tried."""
         return tuple(t for t in self.transitions if t.trigger == trigger and state in t.source)
@@ -100,52 +109,96 @@ def read(name: str) -> Definition:
 
 def parse(text: str, origin: str) -> Definition:
     """Parse and validate the chart in `text`.  `origin` names it in errors.  Raises BadChart."""
+    definition, problems = _examine(text, origin)
+    refuse(problems)
+    return definition
+
+
+def examine_file(path: str | PathLike[str]) -> tuple[Definition, list[Problem]]:
+    """Return what can be read of the chart in a file, and its mistakes.
+
+    Raises BadChart if nothing can be read.
+    """
+    try:
+        with open(path, encoding="utf-8") as file:
+            return _examine(file.read(), file.name)
+    except UnicodeDecodeError:
+        raise BadChart(f"{path}: is not valid UTF-8") from None
+    except OSError as error:
+        raise BadChart(f"{path}: {error.strerror}") from None
+
+
+def _examine(text: str, origin: str) -> tuple[Definition, list[Problem]]:
+    """Return the chart, and the mistakes that can be found without its functions."""
+    data = load(text, origin, note_duplicates=True)
+    if not isinstance(data, dict):
+        raise BadChart(f"{origin}: the chart is not a mapping")
     reader = _Reader(origin)
+    definition = _read_chart(reader, data)
+    problems = [*reader.problems, *_unknown_names(definition)]
+    if UNREADABLE in definition.states:
+        return definition, problems
+
+    problems += _needless_elsewhere(definition)
+    unreached = _unreached_states(definition)
+    for state in unreached:
+        message = f"state {state} is never reached: no reachable transition has it as dest"
+        problems.append((definition.place("states", state), message))
+    # The other checks skip these states, which may only need to be deleted.
+    states = [state for state in definition.states if state not in unreached]
+    problems += _exit_problems(definition, states)
+    problems += _state_event_problems(definition, states)
+    return definition, problems
+
+
+def _read_chart(reader: _Reader, data: Any) -> Definition:
+    """Read the chart's sections.  Each malformed value is reported, and becomes UNREADABLE."""
     sections = reader.read_mapping(
-        load(text, origin),
+        data,
         "the chart",
         required={"name", "about", "initial", "states", "events", "transitions"},
         optional={"automatic", "reconcile", "invariants", "final", "ignored", "impossible"},
     )
-    states = reader.at_key(sections, "states").read_descriptions(sections["states"], "states")
-    events = reader.at_key(sections, "events").read_descriptions(sections["events"], "events")
+
+    def at(section: str) -> _Reader:
+        return reader.at_key(data, section)
+
+    states = at("states").read_descriptions(sections["states"], "states")
+    events = at("events").read_descriptions(sections["events"], "events")
     transitions = (
-        *reader.read_transitions(sections["transitions"], "transitions", states),
-        *reader.read_transitions(sections.get("automatic"), "automatic", states, AUTOMATIC),
-        *reader.read_reconcile_entries(sections.get("reconcile"), "reconcile", states),
+        *at("transitions").read_transitions(sections["transitions"], "transitions", states),
+        *at("automatic").read_transitions(
+            sections.get("automatic"), "automatic", states, AUTOMATIC
+        ),
+        *at("reconcile").read_reconcile_entries(sections.get("reconcile"), "reconcile", states),
     )
     # These two sections list the events that cause no transition.  Their source may be
     # `elsewhere`, which stands for every state that is not `covered` by another entry.
-    ignored = reader.read_no_transitions(sections.get("ignored"), "ignored", states)
-    impossible = reader.read_no_transitions(sections.get("impossible"), "impossible", states)
+    ignored, impossible = (
+        tuple(at(section).read_no_transitions(sections.get(section), section, states))
+        for section in ("ignored", "impossible")
+    )
     entries: tuple[Transition | NoTransition, ...] = (*transitions, *ignored, *impossible)
     covered = {(state, entry.trigger) for entry in entries for state in entry.source}
-    definition = Definition(
+    return Definition(
         name=str(sections["name"]),
         about=str(sections["about"]).strip(),
         initial=str(sections["initial"]),
-        invariants=reader.at_key(sections, "invariants").read_names(
-            sections.get("invariants"), "invariants"
-        ),
+        invariants=at("invariants").read_names(sections.get("invariants"), "invariants"),
         states=states,
-        final=frozenset(
-            reader.at_key(sections, "final").read_names(sections.get("final"), "final")
-        ),
+        final=frozenset(at("final").read_names(sections.get("final"), "final")),
         events={**events, **FIRED_BY_THE_CONTROLLER},
         automatic=frozenset(FIRED_BY_THE_CONTROLLER),
         transitions=transitions,
         ignored=tuple(_expand_elsewhere(entry, states, covered) for entry in ignored),
         impossible=tuple(_expand_elsewhere(entry, states, covered) for entry in impossible),
-        origin=origin,
-        # The file and line of each section, state and event, for error messages.
+        origin=reader.file,
         places={
-            **{(key, ""): reader.at_key(sections, key).origin for key in sections},
+            **{(key, ""): at(key).origin for key in sections},
             **{("states", name): reader.at_key(sections["states"], name).origin for name in states},
             **{("events", name): reader.at_key(sections["events"], name).origin for name in events},
         },
     )
-    _validate(definition)
-    return definition
 
 
 def _expand_elsewhere(
@@ -157,22 +210,22 @@ def _expand_elsewhere(
     """
     if entry.source != (ELSEWHERE,):
         return entry
-    other_states = tuple(state for state in states if (state, entry.trigger) not in covered)
-    if not other_states:
-        raise BadChart(f"{entry.place}: {entry.trigger} already has an entry for every state")
-    return evolve(entry, source=other_states)
+    return evolve(entry, source=tuple(s for s in states if (s, entry.trigger) not in covered))
 
 
 @frozen
 class _Reader:
-    """Reads the parts of a chart at one line of its file, and names that line in every error.
+    """Reads the parts of a chart at one line of its file, and names that line in every problem.
 
-    The methods take a `label`, such as "transitions entry 3", that describes the data in errors.
+    The methods take a `label`, such as "transitions entry 3", that describes the data.  They accept
+    UNREADABLE as data, and report nothing more about it.
     """
 
     file: str
     line: int = 0
     """The line number, or 0 if it is unknown, as in a chart that is stored as JSON."""
+    problems: list[Problem] = field(factory=list)
+    """The mistakes so far.  All readers of a file share this list."""
 
     @property
     def origin(self) -> str:
@@ -183,23 +236,42 @@ class _Reader:
         """Return a reader for the line of `key` in the mapping `data`."""
         return evolve(self, line=getattr(data, "lines", {}).get(key, self.line))
 
+    def _report(self, data: Any, description: str) -> None:
+        if data != UNREADABLE:
+            self.problems.append((self.origin, description))
+
+    def _report_duplicates(self, data: Any, label: str) -> list[str]:
+        """Report and return the keys that the mapping `data` has more than once."""
+        duplicates = data.duplicates if isinstance(data, Located) else []
+        for key in duplicates:
+            self.at_key(data, key)._report(data, f"{label} has '{key}' twice")
+        return duplicates
+
     def read_mapping(
         self, data: Any, label: str, required: set[str], optional: set[str]
     ) -> Mapping[str, Any]:
-        """Check the keys of the mapping `data`, and return it."""
+        """Check the keys of the mapping `data`, and return it with all `required` keys."""
+        allowed = required | optional
         if not isinstance(data, dict):
-            raise BadChart(f"{self.origin}: {label} is not a mapping")
-        keys = set(map(str, data))
-        if missing := sorted(required - keys):
-            raise BadChart(f"{self.origin}: {label} lacks {', '.join(missing)}")
-        if unknown := sorted(keys - required - optional):
-            raise BadChart(f"{self.origin}: {label} has unknown keys {', '.join(unknown)}")
-        return data
+            self._report(data, f"{label} is not a mapping")
+            return dict.fromkeys(allowed, UNREADABLE)
+        absent = allowed - data.keys()
+        unknown = [str(key) for key in data if key not in allowed]
+        for key in unknown:
+            advice = f"its keys are {', '.join(sorted(allowed))}"
+            message = f"{label} has the unknown key {key}: {suggestion(key, absent, advice)}"
+            self.at_key(data, key)._report(data, message)
+        misspelt = possibly_meant(unknown, absent)
+        if missing := sorted((required & absent) - misspelt):
+            self._report(data, f"{label} lacks {', '.join(missing)}")
+        unreadable = (*misspelt, *missing, *self._report_duplicates(data, label))
+        return data | dict.fromkeys(unreadable, UNREADABLE)
 
     def read_entries(self, data: Any, label: str) -> Iterable[tuple[_Reader, str, Any]]:
         """Return a reader, a label and the data for each entry of the list `data`."""
         if data is not None and not isinstance(data, list):
-            raise BadChart(f"{self.origin}: {label} is not a list")
+            self._report(data, f"{label} is not a list")
+            data = [UNREADABLE]
         return [
             (evolve(self, line=getattr(entry, "line", self.line)), f"{label} entry {n}", entry)
             for n, entry in enumerate(data or [], 1)
@@ -207,13 +279,18 @@ class _Reader:
 
     def read_descriptions(self, data: Any, label: str) -> Mapping[str, str]:
         """Read a mapping from names to descriptions."""
-        if not isinstance(data, dict) or not all(isinstance(v, str) for v in data.values()):
-            raise BadChart(f"{self.origin}: {label} must map names to descriptions")
-        return {str(k): v.strip() for k, v in data.items()}
+        if not isinstance(data, dict):
+            self._report(data, f"{label} must map names to descriptions")
+            return {UNREADABLE: ""}
+        self._report_duplicates(data, label)
+        for name, text in data.items():
+            if not isinstance(text, str):
+                self.at_key(data, str(name))._report(text, f"{label}: {name} needs a description")
+        return {str(name): str(text).strip() for name, text in data.items()}
 
     def read_transitions(
         self, data: Any, label: str, states: Iterable[str], trigger: str | None = None
-    ) -> Iterable[Transition]:
+    ) -> Iterator[Transition]:
         """Yield a transition for each trigger of each entry in `data`.
 
         If `trigger` is given, it applies to every entry, and the entries must not name a trigger.
@@ -223,24 +300,27 @@ class _Reader:
             keys = reader.read_mapping(
                 entry, entry_label, required, optional={"dest", "conditions", "before", "late"}
             )
-            if keys.get("late", False) not in (True, False):
-                raise BadChart(f"{reader.origin}: {entry_label}: late must be true or false")
-            triggers = (trigger,) if trigger else reader.read_names(keys["trigger"], entry_label)
-            for entry_trigger in triggers:
+            if (late := keys.get("late", False)) not in (True, False):
+                reader._report(late, f"{entry_label}: late must be true or false")
+            for name in (
+                (trigger,) if trigger else reader._read_triggers(keys["trigger"], entry_label)
+            ):
                 yield Transition(
-                    trigger=entry_trigger,
+                    trigger=name,
                     source=reader._read_source(keys["source"], entry_label, states),
                     dest=None if keys.get("dest") is None else str(keys["dest"]),
-                    conditions=reader.read_names(keys.get("conditions"), entry_label),
-                    before=reader.read_names(keys.get("before"), entry_label),
-                    late=keys.get("late", False),
+                    conditions=reader.read_names(
+                        keys.get("conditions"), f"{entry_label}: conditions"
+                    ),
+                    before=reader.read_names(keys.get("before"), f"{entry_label}: before"),
+                    late=late,
                     why=reader._read_reason(keys["why"], entry_label),
                     place=reader.origin,
                 )
 
     def read_reconcile_entries(
         self, data: Any, label: str, states: Iterable[str]
-    ) -> Iterable[Transition]:
+    ) -> Iterator[Transition]:
         """Yield each `reconcile` entry as a transition that runs actions and keeps the state."""
         for reader, entry_label, entry in self.read_entries(data, label):
             keys = reader.read_mapping(
@@ -251,167 +331,180 @@ class _Reader:
                 source=reader._read_source(keys["source"], entry_label, states),
                 dest=None,
                 conditions=(),
-                before=reader.read_names(keys["actions"], entry_label),
+                before=reader.read_names(keys["actions"], f"{entry_label}: actions"),
                 why=reader._read_reason(keys["why"], entry_label),
                 place=reader.origin,
             )
 
     def read_no_transitions(
         self, data: Any, label: str, states: Iterable[str]
-    ) -> tuple[NoTransition, ...]:
+    ) -> Iterator[NoTransition]:
         """Read the entries under `ignored` or `impossible`, as one NoTransition per trigger."""
-        results = []
         for reader, entry_label, entry in self.read_entries(data, label):
             keys = reader.read_mapping(
                 entry, entry_label, {"trigger", "source", "why"}, optional=set()
             )
-            for trigger in reader.read_names(keys["trigger"], entry_label):
-                results.append(
-                    NoTransition(
-                        trigger=trigger,
-                        source=reader._read_source(keys["source"], entry_label, states),
-                        why=reader._read_reason(keys["why"], entry_label),
-                        place=reader.origin,
-                    )
+            for trigger in reader._read_triggers(keys["trigger"], entry_label):
+                yield NoTransition(
+                    trigger=trigger,
+                    source=reader._read_source(keys["source"], entry_label, states),
+                    why=reader._read_reason(keys["why"], entry_label),
+                    place=reader.origin,
                 )
-        return tuple(results)
+
+    def _read_triggers(self, data: Any, label: str) -> tuple[str, ...]:
+        """Read an entry's events."""
+        return self.read_names(data, f"{label}: trigger")
 
     def _read_source(self, data: Any, label: str, states: Iterable[str]) -> tuple[str, ...]:
         """Read an entry's source states.  `*` means all states."""
-        source = tuple(states) if data == ANY else self.read_names(data, label)
+        source = tuple(states) if data == ANY else self.read_names(data, f"{label}: source")
         if not source:
-            raise BadChart(f"{self.origin}: {label} names no state")
-        return source
+            self._report(data, f"{label} names no state")
+        return source or (UNREADABLE,)
 
     def read_names(self, data: Any, label: str) -> tuple[str, ...]:
         """Read a name or a list of names."""
         names = [data] if isinstance(data, str) else (data or [])
         if not isinstance(names, list) or not all(isinstance(n, str) for n in names):
-            raise BadChart(f"{self.origin}: {label}: expected a name or a list of names")
+            self._report(data, f"{label} must be a name or a list of names")
+            return (UNREADABLE,)
         return tuple(names)
 
     def _read_reason(self, data: Any, label: str) -> str:
         """Read an entry's reason, which must not be empty."""
         if not isinstance(data, str) or not data.strip():
-            raise BadChart(f"{self.origin}: {label} gives no reason (why)")
-        return data.strip()
+            self._report(data, f"{label} gives no reason (why)")
+        return str(data).strip()
 
 
-Problem = tuple[str, str]
-"""The file and line of a mistake, and its description."""
-
-
-def _validate(definition: Definition) -> None:
-    """Raise BadChart for the first mistake that can be found without the chart's functions."""
-    problems = (
-        *_unknown_names(definition),
-        *_state_event_problems(definition),
-        *_graph_problems(definition),
-    )
-    if problems:
-        place, description = problems[0]
-        raise BadChart(f"{place}: {description}")
-
-
-def _unknown_names(definition: Definition) -> Iterable[Problem]:
+def _unknown_names(definition: Definition) -> Iterator[Problem]:
     """Yield a problem for each use of a state or an event that the chart does not declare."""
-    states = set(definition.states)
-    triggers = set(definition.events)
-    if definition.initial not in states:
-        message = f"the initial state {definition.initial} is not a state"
-        yield definition.place("initial"), message
-    for state in definition.final - states:
-        yield definition.place("final"), f"the final state {state} is not a state"
-    entries: tuple[Transition | NoTransition, ...] = (
-        *definition.transitions,
-        *definition.ignored,
-        *definition.impossible,
-    )
-    for entry in entries:
-        if entry.trigger not in triggers:
-            yield entry.place, f"unknown event {entry.trigger}"
-        dest = (entry.dest,) if isinstance(entry, Transition) and entry.dest is not None else ()
-        for state in (*entry.source, *dest):
-            if state not in states:
-                yield entry.place, f"{entry.trigger}: unknown state {state}"
+    state_uses = [
+        (definition.place("initial"), definition.initial),
+        *((definition.place("final"), state) for state in sorted(definition.final)),
+        *((entry.place, state) for entry in definition.entries for state in entry.source),
+        *((t.place, t.dest) for t in definition.transitions if t.dest is not None),
+    ]
+    event_uses = [(entry.place, entry.trigger) for entry in definition.entries]
+    for kind, declared, uses in (
+        ("state", definition.states, state_uses),
+        ("event", definition.events, event_uses),
+    ):
+        for place, name in uses:
+            if name not in declared and UNREADABLE not in declared:
+                advice = suggestion(name, declared, f"add it to `{kind}s`")
+                yield place, f"unknown {kind} {name}: {advice}"
 
 
-def _state_event_problems(definition: Definition) -> Iterable[Problem]:
-    """Yield a problem for each (state, event) pair that is not defined exactly once.
+def _needless_elsewhere(definition: Definition) -> Iterator[Problem]:
+    for entry in definition.entries:
+        if not entry.source:
+            yield entry.place, f"{entry.trigger} already has an entry for every state"
 
-    Each pair must have transitions, be ignored, or be impossible.
+
+def _state_event_problems(definition: Definition, states: Iterable[str]) -> Iterator[Problem]:
+    """Yield the problems of these states with each event.
+
+    Each (state, event) pair must either have transitions, be ignored, or be impossible.
     """
-    no_transition_places = _no_transition_places(definition)
-    for state in definition.states:
-        for event in definition.events:
-            pair = f"({state}, {event})"
-            transitions = definition.transitions_of(state, event)
-            places = no_transition_places.get((state, event), [])
-            # All transitions of the pair together count as one definition.
-            times_defined = len(places) + (1 if transitions else 0)
-            # The controller's own triggers need no entry: without one, the state just stays.
-            if times_defined == 0 and event not in definition.automatic:
-                place = definition.place("events", event)
-                yield place, f"{pair} has no transition, and is neither ignored nor impossible"
-            elif times_defined > 1:
-                yield places[-1], f"{pair} is defined twice"
-            elif transitions:
-                for transition, problem in _order_problems(transitions, definition):
-                    yield transition.place, f"{pair}: {problem}"
-
-
-def _no_transition_places(definition: Definition) -> dict[tuple[str, str], list[str]]:
-    """Return where the chart declares each (state, event) pair to be ignored or impossible."""
-    places: dict[tuple[str, str], list[str]] = {}
-    for entry in (*definition.ignored, *definition.impossible):
+    entries_by_pair: dict[tuple[str, str], list[Transition | NoTransition]] = {}
+    for entry in definition.entries:
         for state in entry.source:
-            places.setdefault((state, entry.trigger), []).append(entry.place)
-    return places
+            entries_by_pair.setdefault((state, entry.trigger), []).append(entry)
+    # These pairs may have one more entry, in which a name is wrong.
+    doubtful = {
+        (meant_state, meant_event)
+        for state, event in entries_by_pair
+        if state not in definition.states or event not in definition.events
+        for meant_state in possibly_meant([state], definition.states)
+        for meant_event in possibly_meant([event], definition.events)
+    }
+    pairs_by_problem: dict[Problem, list[str]] = {}
+    for state in states:
+        for event in definition.events:
+            if (state, event) not in doubtful:
+                entries = entries_by_pair.get((state, event), [])
+                if problem := _pair_problem(definition, event, entries):
+                    pairs_by_problem.setdefault(problem, []).append(f"({state}, {event})")
+    for (place, description), pairs in pairs_by_problem.items():
+        yield place, f"{', '.join(pairs)}: {description}"
 
 
-def _order_problems(
-    transitions: tuple[Transition, ...], definition: Definition
-) -> Iterable[tuple[Transition, str]]:
-    """Yield the mistakes in the order of the transitions for one state and event.
+def _pair_problem(
+    definition: Definition, event: str, entries: list[Transition | NoTransition]
+) -> Problem | None:
+    """Return what is wrong with the `entries` that one state has for `event`, or None."""
+    # The controller's own triggers need no entry that applies: without one, the state just stays.
+    needs_entry = event not in definition.automatic
+    if not entries:
+        message = "add a transition, or an entry under `ignored` or `impossible`"
+        return (definition.place("events", event), message) if needs_entry else None
+    place = entries[-1].place
+    conditions = [entry.conditions for entry in entries if isinstance(entry, Transition)]
+    if len(conditions) < len(entries):  # the event is ignored or impossible
+        return (place, "defined twice") if len(entries) > 1 else None
+    if event == RECONCILE and len(entries) > 1:
+        return place, "reconcile has this state twice: list all its actions in one entry"
+    if (UNREADABLE,) in conditions:
+        return None
+    if not all(conditions[:-1]):
+        return place, "a transition after one without conditions is never reached"
+    if conditions[-1] and needs_entry:
+        return place, "the last transition has conditions: add one without conditions as a fallback"
+    if len(set(conditions)) < len(conditions):
+        return place, "two transitions with the same conditions"
+    return None
 
-    Each result is the transition to report, and a message.
-    """
-    *earlier, last = transitions
-    if earlier and last.trigger == RECONCILE:
-        yield last, "reconcile has this state twice: list all its actions in one entry"
-        return
-    if any(not transition.conditions for transition in earlier):
-        yield last, "a transition after one without conditions is never reached"
-    # An event must always find a transition.  Only the controller's own triggers may find none.
-    if last.conditions and last.trigger not in definition.automatic:
-        message = "the last transition has conditions: add one without conditions as a fallback"
-        yield last, message
-    if len({transition.conditions for transition in transitions}) < len(transitions):
-        yield last, "two transitions with the same conditions"
+
+def _edges(definition: Definition) -> set[tuple[str, str]]:
+    """Return each change of state that a transition may mean, as (source, dest)."""
+    return {
+        (source, dest)
+        for transition in definition.transitions
+        if transition.dest is not None
+        for source in possibly_meant(transition.source, definition.states)
+        for dest in possibly_meant([transition.dest], definition.states)
+        if source != dest
+    }
 
 
-def _graph_problems(definition: Definition) -> Iterable[Problem]:
-    """Yield a problem for each unreachable state, dead end, or final state that can be left."""
-    edges = {(state, t.dest) for t in definition.transitions if t.dest for state in t.source}
-    edges -= {(state, state) for state in definition.states}
-    reached = _reachable_states(definition.initial, edges)
-    for state in definition.states:
-        if state not in reached:
-            message = f"state {state} is never reached: no reachable transition has it as dest"
-            yield definition.place("states", state), message
-    states_with_exit = {source for source, _ in edges}
-    for state in definition.states:
-        if state in definition.final and state in states_with_exit:
+def _exit_problems(definition: Definition, states: Iterable[str]) -> Iterator[Problem]:
+    """Yield a problem for each of these states that is a dead end, or is final but can be left."""
+    possibly_final = possibly_meant(definition.final, definition.states)
+    possibly_left = {source for source, _ in _edges(definition)}
+    certainly_left = {
+        source
+        for transition in definition.transitions
+        if transition.dest in definition.states
+        for source in transition.source
+        if source != transition.dest
+    }
+    for state in states:
+        if state in definition.final and state in certainly_left:
             message = f"state {state} is final but has an outgoing transition"
             yield definition.place("states", state), message
-        if state not in definition.final and state not in states_with_exit:
+        if state not in possibly_final and state not in possibly_left:
             message = f"state {state} is a dead end: add a transition with a dest, or make it final"
             yield definition.place("states", state), message
 
 
-def _reachable_states(initial: str, edges: set[tuple[str, str]]) -> set[str]:
-    """Return `initial` and all states that the (source, dest) pairs lead to from there."""
-    reached = {initial}
+def _unreached_states(definition: Definition) -> list[str]:
+    """Return the states that are never reached, except those that another of them leads to."""
+    edges = _edges(definition)
+    reached = _reachable_states(possibly_meant([definition.initial], definition.states), edges)
+    leads_to = {s: _reachable_states({s}, edges) for s in definition.states if s not in reached}
+    unreached = []
+    for state in sorted(leads_to, key=lambda state: -len(leads_to[state])):
+        if state not in reached:
+            unreached.append(state)
+            reached |= leads_to[state]
+    return unreached
+
+
+def _reachable_states(start: set[str], edges: set[tuple[str, str]]) -> set[str]:
+    """Return the states in `start`, and all that the (source, dest) pairs lead to from there."""
+    reached = set(start)
     while True:
         successors = {dest for source, dest in edges if source in reached}
         if successors <= reached:

@@ -1,36 +1,32 @@
 """Loads the YAML of charts strictly: only plain data is allowed, and no key may occur twice."""
 
 import json
-from collections.abc import Generator, Mapping
-from types import MappingProxyType
+from collections.abc import Generator
 from typing import Any
 
 from etcdmesos.errors import BadChart
-
-Lines = Mapping[str, int]
 
 
 class Located(dict[str, Any]):
     """A mapping that knows its first line in the file, and the line of each key."""
 
-    def __init__(
-        self, data: Mapping[str, Any] = MappingProxyType({}), *, line: int = 0, lines: Lines
-    ) -> None:
-        """`line` is where the mapping `data` begins in its file.  `lines` has each key's line."""
-        super().__init__(data)
+    def __init__(self, line: int) -> None:
         self.line = line
-        self.lines = lines
+        self.lines: dict[str, int] = {}
+        self.duplicates: list[str] = []
 
 
-def load(text: str, origin: str) -> Any:
+def load(text: str, origin: str, *, note_duplicates: bool = False) -> Any:
     """Parse `text` as YAML or JSON.  `origin` names it in errors.  Raises BadChart.
+
+    With `note_duplicates`, a YAML mapping lists its repeated keys, for the caller to report.
 
     The executables contain their charts as JSON, which is valid YAML too.  Importing and running a
     YAML parser written in Python would take a fifth of the executor's start time.
     """
     if text.startswith("{"):
         return _load_json(text, origin)
-    return _load_yaml(text, origin)
+    return _load_yaml(text, origin, note_duplicates)
 
 
 def _load_json(text: str, origin: str) -> Any:
@@ -49,7 +45,7 @@ def _load_json(text: str, origin: str) -> Any:
         raise BadChart(f"{origin}: not JSON: {error}") from error
 
 
-def _strict_loader_class() -> Any:
+def _strict_loader_class(note_duplicates: bool) -> Any:
     """Return a safe PyYAML loader that builds `Located` mappings and rejects duplicate keys."""
     import yaml
 
@@ -59,20 +55,16 @@ def _strict_loader_class() -> Any:
     class Loader(safe_loader):  # type: ignore[misc]
         """Rejects duplicate keys.  A plain SafeLoader silently keeps the last one."""
 
-        def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> Any:
-            seen: set[str] = set()
-            for key, _ in node.value:
-                if key.value in seen:
-                    raise yaml.MarkedYAMLError(
-                        problem=f"'{key.value}' twice", problem_mark=key.start_mark
-                    )
-                seen.add(key.value)
-            return super().construct_mapping(node, deep)
-
         def construct_located(self, node: yaml.MappingNode) -> Generator[Located]:
             """Build a mapping that knows its line numbers, which PyYAML counts from 0."""
-            lines = {str(key.value): key.start_mark.line + 1 for key, _ in node.value}
-            data = Located(line=node.start_mark.line + 1, lines=lines)
+            data = Located(line=node.start_mark.line + 1)
+            for key, _ in node.value:
+                if (name := str(key.value)) in data.lines:
+                    if not note_duplicates:
+                        message = f"'{name}' twice"
+                        raise yaml.MarkedYAMLError(problem=message, problem_mark=key.start_mark)
+                    data.duplicates.append(name)
+                data.lines[name] = key.start_mark.line + 1
             yield data  # PyYAML takes the empty object first, so that aliases can refer to it
             data.update(self.construct_mapping(node))
 
@@ -90,11 +82,11 @@ def _strict_loader_class() -> Any:
     return Loader
 
 
-def _load_yaml(text: str, origin: str) -> Any:
+def _load_yaml(text: str, origin: str, note_duplicates: bool) -> Any:
     """Parse YAML into `Located` mappings, and reject duplicate keys.  Raises BadChart."""
     import yaml
 
-    loader = _strict_loader_class()
+    loader = _strict_loader_class(note_duplicates)
     try:
         return yaml.load(text, loader)  # noqa: S506 - a safe loader
     except yaml.MarkedYAMLError as error:

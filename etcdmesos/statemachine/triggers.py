@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, wraps
 from typing import Any
 
-from etcdmesos.errors import BadChart
-from etcdmesos.statemachine.definition import Definition
+from etcdmesos.statemachine.definition import FIRED_BY_THE_CONTROLLER, Definition
 from etcdmesos.statemachine.hints import accepts, alternatives, parameters, resolved
+from etcdmesos.statemachine.problems import UNREADABLE, Problem, possibly_meant, suggestion
 from etcdmesos.statemachine.step import (
     Command,
     CommandDone,
@@ -55,94 +55,94 @@ def outcome_trigger(definition: Definition, command: Command, how: type[Event]) 
     return own_trigger if own_trigger in definition.events else event_name(how)
 
 
-def check_events(
-    definition: Definition, events: Iterable[type[Event]], commands: Iterable[type[Command]]
-) -> None:
-    """Raise BadChart if the chart has an event without a class, or lacks one of `events`."""
+def known_triggers(events: Iterable[type[Event]], commands: Iterable[type[Command]]) -> set[str]:
+    """Return the triggers that can occur in a controller with these classes."""
+    outcomes = (outcome_name(cls, outcome) for cls in commands for outcome in OUTCOMES)
+    return {*map(event_name, (*events, *OF_THE_LIBRARY)), *outcomes, *FIRED_BY_THE_CONTROLLER}
+
+
+def event_problems(
+    definition: Definition, events: Iterable[type[Event]], known: set[str]
+) -> Iterator[Problem]:
+    """Yield a problem for each event without a class, and each of `events` that the chart lacks."""
+    if UNREADABLE in definition.events:
+        return
     posted = {event_name(cls): cls for cls in events}
-    outcomes = {outcome_name(cls, outcome) for cls in commands for outcome in OUTCOMES}
-    known = {*posted, *outcomes, *map(event_name, OF_THE_LIBRARY), *definition.automatic}
-    for name in definition.events:
-        if name not in known:
-            message = f"unknown event {name}: {_unknown_event_hint(name, known)}"
-            raise BadChart(f"{definition.place('events', name)}: {message}")
-    for name, cls in posted.items():
-        if name not in definition.events:
-            message = f"events is missing {name}, which is posted as {cls.__name__}"
-            raise BadChart(f"{definition.place('events')}: {message}")
-
-
-def _unknown_event_hint(name: str, known: Iterable[str]) -> str:
-    """Suggest a known event that differs from `name` only in its underscores, if there is one."""
-    similar = [other for other in known if other.replace("_", "") == name.replace("_", "")]
-    return f"did you mean {similar[-1]}?" if similar else "the controller has no class for it"
+    undeclared = known - definition.events.keys()
+    # An entry's use of one of these has been reported already.
+    reported = undeclared & {entry.trigger for entry in definition.entries}
+    without_class = [name for name in definition.events if name not in known]
+    for name in without_class:
+        if not suggestion(name, reported, ""):
+            advice = suggestion(name, undeclared, "the controller has no class for it")
+            yield definition.place("events", name), f"unknown event {name}: {advice}"
+    missing = undeclared & posted.keys()
+    for name in sorted(missing - reported - possibly_meant(without_class, undeclared)):
+        message = f"events is missing {name}, which is posted as {posted[name].__name__}"
+        yield definition.place("events"), message
 
 
 def bind_functions(
-    definition: Definition, functions: Mapping[str, Callable[..., Any]], kinds: Iterable[type]
+    definition: Definition,
+    functions: Mapping[str, Callable[..., Any]],
+    kinds: Iterable[type],
+    problems: list[Problem],
 ) -> dict[str, Callable[[Any], Any]]:
     """Make conditions or actions callable with the context alone.
 
     A function with a second parameter also gets the event, unless a decorator supplies that
-    argument.  Raises BadChart if the chart uses the function for an event that the parameter's
-    annotation excludes.  Annotations may name `kinds`.
+    argument.  It is added to `problems` if that parameter's annotation cannot be resolved, or
+    excludes an event for which the chart uses the function.  Annotations may name `kinds`.
     """
     classes_by_name = {kind.__name__: kind for kind in kinds}
-    return {
-        name: _bind_function(definition, name, function, classes_by_name)
-        for name, function in functions.items()
-    }
+    bound = {}
+    for name, function in functions.items():
+        try:
+            bound[name], event_type = _bind_function(function, classes_by_name)
+        except NameError as error:
+            bound[name] = function
+            message = f"the event type of {name} cannot be resolved: {error}"
+            problems.append((definition.origin, f"{message}; import it at run time"))
+        else:
+            problems.extend(_event_type_problems(definition, name, event_type))
+    return bound
 
 
 def _bind_function(
-    definition: Definition,
-    name: str,
-    function: Callable[..., Any],
-    classes_by_name: Mapping[str, type],
-) -> Callable[[Any], Any]:
+    function: Callable[..., Any], classes_by_name: Mapping[str, type]
+) -> tuple[Callable[[Any], Any], Any]:
     """Adapt a condition or action, `f(context)` or `f(context, event)`, to take only the context.
 
-    Raises BadChart if the event's annotation cannot be resolved, or does not fit the chart.
+    Also return the type of the events that it accepts.  Raises NameError if that is not defined.
     """
     parameter = _second_parameter(function)
     if parameter is None:
-        return function
+        return function, Any
     # Only a decorator can make a function with two required parameters accept one argument.
     if accepts(function, count=1):
-        return _bind_decorated(definition, name, function, parameter, classes_by_name)
-    try:
-        annotated_type = _declared_type(function, parameter, classes_by_name)
-    except NameError as error:
-        message = f"the event type of {name} cannot be resolved: {error}"
-        raise BadChart(f"{definition.origin}: {message}; import it at run time") from error
-    _check_event_type(definition, name, annotated_type)
-    return _with_event(function)
+        return _bind_decorated(function, parameter, classes_by_name)
+    return _with_event(function), _declared_type(function, parameter, classes_by_name)
 
 
 def _bind_decorated(
-    definition: Definition,
-    name: str,
-    function: Callable[..., Any],
-    parameter: inspect.Parameter,
-    classes_by_name: Mapping[str, type],
-) -> Callable[[Any], Any]:
-    """Adapt a decorated condition or action to take only the context.
+    function: Callable[..., Any], parameter: inspect.Parameter, classes_by_name: Mapping[str, type]
+) -> tuple[Callable[[Any], Any], Any]:
+    """Adapt a decorated condition or action, as `_bind_function` does.
 
     Its second `parameter` may be the event, or something that the decorator supplies, such as a
     database connection.  A decorator that takes `*args` does not reveal which.  The result then
     tries the likelier call first, and falls back to the other.
     """
     if not accepts(function, count=2):
-        return function  # the decorator certainly fills the second parameter
+        return function, Any  # the decorator certainly fills the second parameter
     try:
         annotated_type = _declared_type(function, parameter, classes_by_name)
     except NameError:  # the annotation is not a known event class
-        return _with_event_if_needed(function, try_event_first=False)
+        return _with_event_if_needed(function, try_event_first=False), Any
     if not _names_event_class(annotated_type):
-        # Guess from the parameter's name.
-        return _with_event_if_needed(function, try_event_first=parameter.name.endswith("event"))
-    _check_event_type(definition, name, annotated_type)
-    return _with_event_if_needed(function, try_event_first=True)
+        named_event = parameter.name.endswith("event")
+        return _with_event_if_needed(function, try_event_first=named_event), Any
+    return _with_event_if_needed(function, try_event_first=True), annotated_type
 
 
 def _second_parameter(function: Callable[..., Any]) -> inspect.Parameter | None:
@@ -170,8 +170,8 @@ def _names_event_class(declared: Any) -> bool:
     return any(isinstance(kind, type) and issubclass(kind, Event) for kind in kinds)
 
 
-def _check_event_type(definition: Definition, name: str, declared: Any) -> None:
-    """Raise BadChart if the chart uses the function `name` for an event of another type.
+def _event_type_problems(definition: Definition, name: str, declared: Any) -> Iterator[Problem]:
+    """Yield a problem for each entry that uses the function `name` for an event of another type.
 
     `declared` is the annotated type of the function's event parameter.
     """
@@ -179,11 +179,12 @@ def _check_event_type(definition: Definition, name: str, declared: Any) -> None:
         return
     accepted = sorted(set(_triggers_of(declared)))
     for entry in definition.transitions:
-        if name in (*entry.conditions, *entry.before) and entry.trigger not in accepted:
+        is_wrong = entry.trigger in definition.events and entry.trigger not in accepted
+        if is_wrong and name in (*entry.conditions, *entry.before):
             actual = "every event" if entry.trigger in definition.automatic else entry.trigger
             expected = [trigger for trigger in accepted if trigger in definition.events] or accepted
             message = f"{name} would get {actual}, but declares {' or '.join(expected)}"
-            raise BadChart(f"{entry.place}: {message}: correct the chart or the annotation")
+            yield entry.place, f"{message}: correct the chart or the annotation"
 
 
 def _triggers_of(declared: Any) -> Iterator[str]:

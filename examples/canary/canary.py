@@ -4,10 +4,15 @@ from pathlib import Path
 
 from attrs import frozen
 
-from etcdmesos.statemachine.context import Durable, Saved, StepContext
-from etcdmesos.statemachine.controller import Controller
-from etcdmesos.statemachine.definition import parse
-from etcdmesos.statemachine.step import Command, CommandDone, Event
+from etcdmesos.statemachine import (
+    Command,
+    CommandDone,
+    Controller,
+    Durable,
+    Event,
+    Saved,
+    StepContext,
+)
 
 HOSTS = ("lb-1", "lb-2")
 WEIGHTS = (10, 100)
@@ -94,5 +99,5 @@ def read_errors(context: Context) -> Context:
     return context.ask(ReadErrors())
 
 
-chart = parse(Path(__file__).with_name("canary.yaml").read_text(), "canary.yaml")
+chart = Path(__file__).with_name("canary.yaml")
 controller = Controller[Context, Rollout, Saved](chart, functions=globals())

@@ -4,7 +4,7 @@ import asyncio
 import signal
 import sys
 
-from canary import AbortAsked, ErrorsRead, ReadErrors, Rollout, SetWeight, chart, controller, start
+from canary import AbortAsked, ErrorsRead, ReadErrors, Rollout, SetWeight, controller, start
 
 from etcdmesos.statemachine import AsyncRuntime, Coroutines, RecordFile, unix_time
 
@@ -29,7 +29,8 @@ async def read_errors(command: ReadErrors) -> ErrorsRead:
 
 async def main() -> int:
     def stop_when_done(*_: object) -> None:
-        if runtime.model.phase in chart.final and runtime.model.save_at is None:  # it is saved
+        is_final = runtime.model.phase in controller.chart.definition.final
+        if is_final and runtime.model.save_at is None:  # it is saved
             runtime.stop()
 
     store = RecordFile("canary.json", Rollout, controller.commands)

@@ -26,9 +26,8 @@ def test_the_statemachine_cli_writes_only_a_diagram_file_next_to_the_chart(tmp_p
     assert sorted(path.name for path in tmp_path.iterdir()) == ["lamp.md", "lamp.yaml"]
     assert "Generated from lamp.yaml" in (tmp_path / "lamp.md").read_text()
     chart.write_text(LAMP_CHART.replace("initial: dark", "initial: drak"))
-    errors = (
-        "lamp.yaml:4: the initial state drak is not a state\nnone.yaml: No such file or directory\n"
-    )
+    errors = "lamp.yaml:4: unknown state drak: did you mean dark?\n"
+    errors += "none.yaml: No such file or directory\n"
     assert run_module(module, tmp_path, "lamp.yaml", "none.yaml") == (1, errors)
 
 

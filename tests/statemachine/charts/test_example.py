@@ -4,6 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
@@ -72,6 +73,36 @@ def test_an_action_on_the_wrong_event_is_refused_with_the_documented_error(run_e
     with pytest.raises(BadChart) as refused:
         run_example(("dest: promoting, why", "dest: promoting, before: take_over, why"))
     assert f"    {refused.value}\n" in PAGE.read_text()
+
+
+def test_mistakes_in_the_structure_the_states_and_the_functions_are_reported_together(run_example):
+    with pytest.raises(BadChart) as refused:
+        run_example(
+            ("dest: promoting, why", "dest: promting, why"),
+            (", why: clients can no longer write", ""),
+            ("actions: fence,", "actions: fense,"),
+        )
+    assert f"\n\n{indent(str(refused.value), '    ')}\n\n" in PAGE.read_text()
+
+
+@pytest.mark.parametrize(
+    ("mistake", "message"),
+    [
+        (("promote_done", "promot_done"), "unknown event promot_done: did you mean promote_done?"),
+        (("  promote_done:", "  promot_done:"), "unknown event promote_done: did you mean promot_"),
+        (("trigger: promote_done", "trigger: promoted"), "unknown event promoted"),
+        (("failover_asked", "switch"), "unknown event switch: the controller has no class for it"),
+        (("  failover_asked: An operator requests a failover.\n", ""), "add it to `events`"),
+        (("events:\n", "evnets:\n"), "did you mean events?"),
+        (("states:\n", "phases:\n"), "the chart has the unknown key phases"),
+        (("dest: promoting,", "to: promoting,"), "entry 2 has the unknown key to"),
+    ],
+)
+def test_one_mistake_causes_no_further_messages(run_example, mistake, message):
+    with pytest.raises(BadChart) as refused:
+        run_example(mistake)
+    (line,) = str(refused.value).splitlines()
+    assert message in line
 
 
 def test_a_controller_with_a_replaced_action_still_checks_its_invariants(run_example):
