@@ -93,18 +93,17 @@ def measure_clients(fleet: Fleet, options: argparse.Namespace) -> None:
 
 def measure_overload(fleet: Fleet, options: argparse.Namespace) -> None:
     """Print who gets an answer while the admin port has more requests than it can serve."""
-    stand.print_header("proxies", "request", "answered", "refused", "failed", "median time")
-    for release in ("current", "older"):
-        with fleet_clients.flood(POLLERS, older=release == "older") as outcomes:
-            time.sleep(options.seconds / 2)
-            probes = {"/livez": fleet.request_livez, "`status`": fleet.cluster.show_status}
-            for name, probe in probes.items():
-                times = [_time(probe) for _ in range(options.repeat)]
-                answered = [seconds for seconds in times if seconds is not None]
-                median = f"{statistics.median(answered):.2f} s" if answered else ""
-                failed = len(times) - len(answered)
-                stand.print_row(release, name, str(len(answered)), "", str(failed), median)
-        stand.print_row(release, f"{POLLERS} pollers", *(f"{count:,}" for count in outcomes), "")
+    stand.print_header("request", "answered", "refused", "failed", "median time")
+    with fleet_clients.flood(POLLERS) as outcomes:
+        time.sleep(options.seconds / 2)
+        probes = {"/livez": fleet.request_livez, "`status`": fleet.cluster.show_status}
+        for name, probe in probes.items():
+            times = [_time(probe) for _ in range(options.repeat)]
+            answered = [seconds for seconds in times if seconds is not None]
+            median = f"{statistics.median(answered):.2f} s" if answered else ""
+            failed = len(times) - len(answered)
+            stand.print_row(name, str(len(answered)), "", str(failed), median)
+    stand.print_row(f"{POLLERS} pollers", *(f"{count:,}" for count in outcomes), "")
 
 
 def _time(request: Callable[[], bool]) -> float | None:

@@ -95,12 +95,11 @@ def _running(jobs: Callable[[], Iterator[Job]]) -> Iterator[None]:
         process.join()
 
 
-def _admin_connection(*, older: bool = False) -> Callable[[], _Connection]:
+def _admin_connection() -> Callable[[], _Connection]:
     # Verifying the certificate would make the clients slower than the scheduler.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    if not older:
-        context.set_alpn_protocols(["http/1.1", proxy_report.TLS_PROTOCOL])
+    context.set_alpn_protocols(["http/1.1", proxy_report.TLS_PROTOCOL])
     host, port = ADMIN.split(":")
     return lambda: _Connection(host, int(port), context)
 
@@ -170,13 +169,13 @@ def light_proxies(cluster: DeployedCluster, count: int, *, with_checks: bool) ->
 
 
 @contextmanager
-def flood(count: int, *, older: bool) -> Iterator[Sequence[int]]:
-    """Poll the scheduler every 2 s over a new connection, like a current or an `older` proxy.
+def flood(count: int) -> Iterator[Sequence[int]]:
+    """Poll the scheduler every 2 s over a new connection, as proxies do.
 
     The result has the numbers of requests that were answered, refused and without a response.
     """
     outcomes = RawArray("i", 3)
-    admin = _admin_connection(older=older)
+    admin = _admin_connection()
 
     async def poller(number: int) -> None:
         connection = admin()

@@ -99,9 +99,8 @@ def _list(client: Client, values: Values, output: Output) -> None:
         return
     print_stderr(f"these are the backups of cluster {output.cluster_name}")
     # A timeline is one cluster's history, and a window is a period of it that can be restored.
-    for timeline in reversed(body.get("timelines", [body])):  # earlier schedulers send none
-        if "text" in timeline:
-            print_stderr(timeline["text"])
+    for timeline in reversed(body["timelines"]):
+        print_stderr(timeline["text"])
         for window in timeline["windows"]:
             print_stderr(_WINDOW.format_map(window) + (", closed" if window["closed"] else ""))
 
@@ -121,20 +120,20 @@ def _backup_table_lines(body: Mapping[str, Any], width: int | None) -> list[Line
     head, *others = table(rows, columns, width).split("\n")
     lines = [Line(head, BOLD), *map(Line, others)]
     for entry in body["backups"]:
-        drill = entry.get("drill")
+        drill = entry["drill"]
         if drill and not drill["passed"]:
             lines.append(Line(f"{drill['backup']} {drill['failure']}", RED))
     return lines
 
 
 def _row(backup: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a backup's table row.  Older schedulers send no `reason`, `undo` or `drill`."""
+    """Return a backup's table row."""
     return {
         **backup,
         "whose": _member_cell(backup),
         "age": age(backup["taken_at"]),
-        "why": ("UNDO: " if backup.get("undo") else "") + backup.get("reason", ""),
-        "drilled": _drill_cell(backup.get("drill")),
+        "why": ("UNDO: " if backup["undo"] else "") + backup["reason"],
+        "drilled": _drill_cell(backup["drill"]),
     }
 
 

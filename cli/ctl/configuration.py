@@ -200,7 +200,7 @@ def _file_warnings(file: FlagValues | None, response: Document) -> list[str]:
     if file is None:
         return []
     texts = scheduler_flag_texts(file)
-    if "scheduler_flags" not in response:  # the scheduler is older, or its answer was lost
+    if "scheduler_flags" not in response:  # the scheduler's answer was lost
         names = ", ".join(name for name in file.settings if name in texts)
         return [f"each scheduler reads these from its own file: {names}"] if names else []
     is_whole_file = bool(file["master"])

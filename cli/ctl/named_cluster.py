@@ -40,7 +40,7 @@ def _names_a_source(values: FlagValues) -> bool:
 def require_names(names: Mapping[str, Setting], stats: Document) -> None:
     """Raise WrongCluster unless a scheduler's `stats` have the `required_names`."""
     for field, setting in names.items():
-        actual = stats.get(field)  # older schedulers do not send the framework's name
+        actual = stats.get(field)
         if actual and setting.text not in ("", actual):
             raise WrongCluster(
                 f"{setting.origin()} is {setting.text}, but the scheduler manages "

@@ -1,7 +1,6 @@
 """The lines of `etcd-mesos-ctl status`.
 
-The first line says whether clients can write, and the second what happens next.  A scheduler of an
-earlier version sends neither, so its phase and `why` take their place.
+The first line says whether clients can write, and the second what happens next.
 """
 
 import math
@@ -12,7 +11,6 @@ from typing import Any
 from etcdmesos.cli.logs import BOLD, GREEN, RED, YELLOW
 from etcdmesos.cli.table import table
 from etcdmesos.client.status import LEADER
-from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.units import duration
 
 from .output import Line, age, multiline_command, wrap_line
@@ -45,7 +43,7 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
 
     On a terminal, problems that do not fit on one screen are omitted unless `verbose` is set.
     """
-    top = [*summary(status, now), *_external_member_lines(status.get("outside"), width)]
+    top = [*summary(status, now), *_external_member_lines(status["outside"], width)]
     has_zones = any(member.get("zone") for member in status["members"])
     columns = {**MEMBER_COLUMNS, "ZONE": "zone"} if verbose and has_zones else MEMBER_COLUMNS
     members = [Line(), *member_table(status, columns, now, width)] if status["members"] else []
@@ -72,11 +70,10 @@ def overview(status: Status, now: datetime, width: int | None, *, verbose: bool)
 
 def _lost_machine_advice(status: Status, *, verbose: bool) -> list[Line]:
     """Return the advice, if any, to start lost machines.  `verbose` adds how to give them up."""
-    advice = status.get("mark_gone")
+    advice = status["mark_gone"]
     if advice is None:
         return []
-    # An older scheduler sends no remedy.
-    remedy = Line(advice.get("remedy", "Start or reconnect the silent machines."), YELLOW)
+    remedy = Line(advice["remedy"], YELLOW)
     if not verbose:
         return [remedy, Line("If they cannot return, status -v shows how to skip the wait.")]
     commands = (Line(f"  {command}", no_wrap=True) for command in advice["commands"])
@@ -94,12 +91,6 @@ def summary(status: Status, now: datetime | None = None) -> Iterator[Line]:
 
     Without `now`, times are absolute, so that the lines change only when something happens.
     """
-    if "verdict" not in status:
-        # An older scheduler reports only its phase.
-        yield Line(f"{status['cluster_name']}: {status['phase']}, {status['why']}")
-        if operation := status["under_way"]:
-            yield Line(describe_current_step(operation))
-        return
     yield _headline(status, now)
     if (next_step := status["next"]) is not None:
         yield Line(f"{_next_step_label(next_step['at'], now)}: {next_step['text']}")
@@ -149,15 +140,15 @@ def _problem_lines(status: Status, now: datetime) -> Iterator[Line]:
     """
     if status["role"] != LEADER:
         yield Line("This scheduler is not active, so it only shows the stored state.", YELLOW)
-    yield from map(Line, (status.get("next") or {}).get("details", ()))
+    yield from map(Line, (status["next"] or {}).get("details", ()))
     yield from _finding_lines(status)
-    for leftover in status.get("leftovers", ()):
+    for leftover in status["leftovers"]:
         if leftover["state"] in ("awaited", "measuring", "corrupt"):  # the others are findings
             yield Line(leftover["text"])
     restores = status["restores"]
     if restores and _is_recent(restores[-1], now):
         yield Line(restores[-1]["text"])
-    for standby in status.get("schedulers", ()):
+    for standby in status["schedulers"]:
         if differences := "; ".join(item["text"] for item in standby["differences"]):
             yield Line(f"the standby on {_scheduler_name(standby)} {differences}", YELLOW)
 
@@ -235,15 +226,15 @@ def _change_log_facts(log: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for the status line about TLS and authentication."""
-    if (security := status.get("security")) is not None:
-        tls = security["tls"].replace("partial", "not enforced")
-        authentication = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
-        yield "Security", f"TLS {tls}, authentication {authentication}"
+    security = status["security"]
+    tls = security["tls"].replace("partial", "not enforced")
+    authentication = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
+    yield "Security", f"TLS {tls}, authentication {authentication}"
 
 
 def _scheduler_facts(status: Status) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for the status line of each scheduler, active or standby."""
-    schedulers = status.get("schedulers", ())
+    schedulers = status["schedulers"]
     for scheduler in schedulers:
         text = f"{_scheduler_name(scheduler)}, version {scheduler['version'] or 'unknown'}"
         standby_note = "; no standby" if len(schedulers) == 1 else ""
@@ -256,7 +247,7 @@ def _scheduler_name(scheduler: Mapping[str, Any]) -> str:
 
 def _proxy_facts(status: Status, *, verbose: bool) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for the status line of each proxy."""
-    for proxy in status.get("proxies", ()):
+    for proxy in status["proxies"]:
         name = f"{proxy['host']} ({proxy['address']})"
         listen = f", listens on {proxy['listen']}" if verbose else ""
         yield "Proxy", f"{name}, version {proxy['version']}, {_proxy_certificate(proxy)}{listen}"
@@ -271,7 +262,7 @@ def _proxy_certificate(proxy: Mapping[str, Any]) -> str:
 
 def _proxy_summary(status: Status) -> Iterator[tuple[str, str]]:
     """Yield one short line for all proxies.  The scheduler lists the earliest expiry first."""
-    if proxies := status.get("proxies"):
+    if proxies := status["proxies"]:
         day = proxies[0]["certificate_expires_at"].partition("T")[0]
         expiry = f", first certificate expiry {day}" if day else ""
         yield "Proxies", f"{len(proxies)}{expiry}; status -v lists them"
@@ -325,7 +316,7 @@ def _member_state(status: Status, member: Mapping[str, Any]) -> str:
     if member["serving"]:
         return "serving"
     if status["phase"] == "uninstalling":
-        external = status.get("outside")
+        external = status["outside"]
         return "outside" if external and member["name"] in external["members"] else "ending"
     # Show the member's first problem, or else its pending restart, or else its lifecycle step.
     for finding in status["findings"]:

@@ -97,7 +97,6 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
         # The restore is already running, so only wait for it.
         show_operation(running, output, wait=True)
         return
-    cluster_restore.require_support(connection, request)
     report_moment(connection.reporter, request.at)
     if values["dry_run"]:
         _dry_run(client, request, values, output)

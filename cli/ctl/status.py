@@ -97,7 +97,7 @@ def members(client: Client, _values: Values, output: Output) -> None:
 def volumes(client: Client, _values: Values, output: Output) -> None:
     """Print one line for each persistent volume."""
     document = client.get("status")
-    entries = document.get("volumes", [])
+    entries = document["volumes"]
     if entries:
         rows = [
             {**volume, "size": format_bytes(volume["size"] << 20), "state": _volume_state(volume)}
@@ -105,7 +105,7 @@ def volumes(client: Client, _values: Values, output: Output) -> None:
         ]
         head, *body = table(rows, VOLUME_COLUMNS, output.width).split("\n")
         lines = [Line(head, BOLD), *map(Line, body)]
-    elif document.get("knows_cluster", True):
+    elif document["knows_cluster"]:
         lines = [Line("no persistent volumes: members keep their data in their sandboxes")]
     else:
         lines = [Line("the volumes are unknown: the scheduler has no current record; see status")]

@@ -65,7 +65,7 @@ def require_scheduler_target(client: Client, values: Values, advice: str) -> Non
         if flag == "backup-url":
             named = str(target_url(f.to_config(RepositoryConfig, values)))
         status = client.get("status")
-        actual = (status["backups"] or {field: ""}).get(field, named)  # older ones omit S3's
+        actual = status["backups"][field] if status["backups"] else ""
         if actual.rstrip("/") != named.rstrip("/"):
             problem = (
                 f"{values.settings[flag].name} differs from that of cluster "

@@ -116,8 +116,7 @@ class Client:
         without_backup: bool = False,
     ) -> Operation:
         """Start or control an update of the members to the settings."""
-        # Send `without_backup` only if it is set, because older schedulers do not know it.
-        fields = {"action": action, **({"without_backup": True} if without_backup else {})}
+        fields = {"action": action, "without_backup": without_backup}
         # The lambda tells whether some members still differ from the flags, because only then is a
         # dry run accepted.  "pause" and "stop" have no outcome to wait for.
         finished = outcomes.rollout_outcome(lambda: not self.dry_run.rollout().refused)

@@ -78,10 +78,7 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
     origin = latest_origin(folder.view, folder.request)
     excerpts = excerpts_for_period(folder.view, origin, period)
     if not excerpts:
-        raise NoBackup(
-            "these backups have no change log: it needs a scheduler of this version, with a "
-            "-change-log-interval above 0"
-        )
+        raise NoBackup("these backups have no change log: it needs a -change-log-interval above 0")
     logs = [folder.view.log(timeline) for timeline in folder.view.lineage(origin)]
     for bound in (period.since, period.until):
         if bound and bound.revision:

@@ -81,8 +81,7 @@ def is_closed(status: Document) -> bool:
             "the cluster was not closed: it was reopened, or etcd did not let the scheduler's user "
             "raise an alarm; etcd-mesos-ctl events -type=closure shows which"
         )
-    checking = closure.get("checking_users")  # older schedulers do not report it
-    return closure["stage"] == "closed" and not (closure["failure"] or checking)
+    return closure["stage"] == "closed" and not (closure["failure"] or closure["checking_users"])
 
 
 def _is_reopened(status: Document) -> bool:

@@ -48,10 +48,10 @@ def summarize(cluster: Cluster) -> ClusterSummary:
     voters = [member for member in status["members"] if member["role"] == "voter"]
     summary = evolve(
         summary,
-        verdict=status.get("verdict", {}).get("label", ""),
+        verdict=status["verdict"]["label"],
         phase=status["phase"],
         serving=f"{sum(voter['serving'] for voter in voters)} of {len(voters)}",
-        version=next((s["version"] for s in status.get("schedulers", ()) if s["active"]), ""),
+        version=next((s["version"] for s in status["schedulers"] if s["active"]), ""),
         etcd_versions=tuple(sorted({m["version"] for m in status["members"] if m["version"]})),
         why=phase_and_why(status)[1],
     )
@@ -60,7 +60,7 @@ def summarize(cluster: Cluster) -> ClusterSummary:
 
 
 def _with_rollout_and_backups(summary: ClusterSummary, status: Document) -> ClusterSummary:
-    summary = evolve(summary, rollout=status.get("rollout", ""))
+    summary = evolve(summary, rollout=status["rollout"])
     if (backups := status["backups"]) is None:
         return evolve(summary, backups="off")
     if (newest := backups["newest"]) is None:

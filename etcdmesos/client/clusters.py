@@ -148,4 +148,4 @@ def _describes(status: Document, cluster: Cluster) -> bool:
     """Return whether `status` has the name and the framework ID of `cluster`, as far as known."""
     if cluster.framework is not None and status["framework_id"] not in ("", cluster.framework.id):
         return False
-    return bool(status.get("framework_name", cluster.name) == cluster.name)
+    return bool(status["framework_name"] == cluster.name)

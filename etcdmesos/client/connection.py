@@ -93,7 +93,7 @@ class Accepted:
 
     message: str
     request_id: str = ""
-    """The request's ID in the history.  Older schedulers return none."""
+    """The request's ID in the history."""
     document: Document = field(default={}, repr=False, eq=False)
     """The whole response."""
 
@@ -164,13 +164,6 @@ class Connection:
         path = f"operations/{operation}/dry-run?{query_string(fields)}"
         self.await_takeover()
         return dict(self.get(path, with_token=with_token, seconds=seconds))
-
-    def supports_field(self, operation: str, field_name: str) -> bool:
-        """Return whether the scheduler knows this field of an operation."""
-        return any(
-            entry["name"] == operation and field_name in entry["parameters"]["properties"]
-            for entry in self.get("operations")["operations"]
-        )
 
     def require_token(self) -> None:
         """Raise BadUsage if there is no token."""
@@ -371,8 +364,6 @@ class Connection:
         if detail := _error_detail(body):
             if status == http.client.BAD_REQUEST:
                 raise InvalidRequest(detail)
-            if detail.startswith("there is no /v1/operations/"):  # an unknown route
-                raise Refused(f"the scheduler at {address} is too old for {path}: upgrade it first")
             # After its own timeout, the scheduler may still accept the request.
             raise (NoAnswer if status == http.client.GATEWAY_TIMEOUT else Refused)(detail)
         try:
@@ -380,10 +371,7 @@ class Connection:
                 return json.loads(body)
         except ValueError:
             pass
-        version_hint = (
-            ": its scheduler is older than this program" if path.startswith("/v1") else ""
-        )
-        raise NoAnswer(f"{address} answered {status} to {path}, without JSON{version_hint}")
+        raise NoAnswer(f"{address} answered {status} to {path}, without JSON")
 
     def _request(
         self,

@@ -22,7 +22,7 @@ BACKUP_START_SECONDS = 120.0
 """Seconds to wait for a backup to start.  The scheduler limits the time of one in progress."""
 POLL_SECONDS = 0.25
 ATTEMPTS = 3
-"""A backup may be too old, if its member was behind, or an older scheduler had already begun it."""
+"""A backup may be too old, if its member was behind."""
 
 
 class Journal:
@@ -137,10 +137,9 @@ class Journal:
         """
         if self._report_failed:
             return False
+        if self._is_single_key:
+            extra_fields["exact"] = True
         try:
-            # An older scheduler would reject the field `exact`, and take no backup.
-            if self._is_single_key and self._connection.supports_field("restore-keys", "exact"):
-                extra_fields["exact"] = True
             self._request_id = self._connection.submit(
                 "restore-keys", {**self._fields, **extra_fields}
             ).request_id

@@ -54,13 +54,11 @@ def with_target(
     """Return `config` with the scheduler's backup target, and the status that names it."""
     try:
         status = connection.get("status")
-        backups = status["backups"] or {"target": None}
-        if status["backups"] and "s3_endpoint" not in backups:  # an older scheduler
-            backups = connection.get("backups")
     except NoAnswer as error:
         advice = "without a scheduler, set -backup-url and -cluster-name"
         raise NoAnswer(f"{error}; {advice}") from None
-    if backups["target"] is None:
+    backups = status["backups"]
+    if backups is None:
         raise NoBackup(NO_TARGET)
     has_url = "://" in backups["target"]
     if not has_url and config.backup_target is None:
@@ -101,7 +99,7 @@ def _with_s3_defaults(
 ) -> RepositoryConfig:
     """Fill in unset S3 settings from the scheduler's response `backups`.
 
-    Fields with `prefix` (such as "restore_") are preferred, but older schedulers do not send them.
+    Fields with `prefix` (such as "restore_") are preferred.
     """
 
     def default(name: str) -> str:

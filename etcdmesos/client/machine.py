@@ -110,15 +110,15 @@ def _status_blockers(cluster: Cluster, agents: Sequence[ListedAgent]) -> Iterato
                 else "its replacement has not started: schedule the maintenance in Mesos, or wait"
             )
             yield Blocker(kind="member", cluster_name=name, member=member["name"], text=text)
-    for leftover in status.get("leftovers", ()):
-        if leftover["hostname"] in addresses and not leftover.get("released"):
+    for leftover in status["leftovers"]:
+        if leftover["hostname"] in addresses and not leftover["released"]:
             text = "this former member's data is kept there: see its cluster's status"
             yield Blocker(kind="leftover", cluster_name=name, member=leftover["member"], text=text)
 
 
 def _knows_members(status: Document) -> bool:
     """Return whether `status` is from an active scheduler whose record is neither lost nor old."""
-    return status["role"] == LEADER and bool(status.get("knows_cluster", status["members"]))
+    return status["role"] == LEADER and bool(status["knows_cluster"])
 
 
 def _task_blockers(summary: MasterSummary) -> Iterator[Blocker]:

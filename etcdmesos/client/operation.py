@@ -61,9 +61,9 @@ def poll_request(
 ) -> tuple[Document, Outcome]:
     """Return the current status, and a function that gives the request's result.
 
-    Normally that function reads the request's entry in the scheduler's history.  But an older
-    scheduler issues no ID, and a failover can lose the entry.  Then the function is `fallback`,
-    which infers the result from the status.
+    Normally that function reads the request's entry in the scheduler's history.  But a request may
+    have no ID, and a failover can lose the entry.  Then the function is `fallback`, which infers
+    the result from the status.
     """
     # Read the status last, so that it shows everything that happened before the request ended.
     entry = None

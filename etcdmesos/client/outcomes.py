@@ -1,8 +1,8 @@
 """Recognizes the progress and the end of each operation in the statuses that follow its request.
 
 Normally the scheduler's history decides when an operation has ended (see `operation.poll_request`).
-The outcomes here are for a scheduler that is older or has lost the request.  Only those of pause
-and move-out always apply, because they wait for something other than the end.
+The outcomes here are for a scheduler that has lost the request.  Only those of pause and move-out
+always apply, because they wait for something other than the end.
 
 An argument named `before` is the last status before the request.
 """
@@ -237,7 +237,7 @@ def pause_outcome(seconds: float) -> Outcome:
             return str(status["why"])
         if time.monotonic() > expiry:
             raise OperationFailed("the pause expired before the operation in progress finished")
-        if not status.get("pause", True):  # older schedulers do not report it
+        if not status["pause"]:
             raise OperationFailed("an operator ended the pause before it began")
         return None
 

@@ -39,7 +39,7 @@ class RestoreRequest:
     without_leased: bool
 
     def fields(self) -> dict[str, Any]:
-        """Return the request's body.  It omits unused fields that older schedulers reject."""
+        """Return the request's body.  Optional fields are sent only if they are set."""
         optional = {
             "over_living": self.over_living,
             "without_leased": self.without_leased,
@@ -47,17 +47,6 @@ class RestoreRequest:
         }
         used = {name: value for name, value in optional.items() if value}
         return {"source": self.source, "older": self.older, **used}
-
-
-def require_support(connection: Connection, request: RestoreRequest) -> None:
-    """Raise Refused if the scheduler is too old for an option, which its dry run would ignore."""
-    if request.without_leased and not connection.supports_field("restore", "without_leased"):
-        raise Refused("this scheduler is too old for -without-leased: upgrade it")
-    if request.at and not connection.supports_field("restore", "at"):
-        raise Refused(
-            "this scheduler is too old for -at: upgrade it, or write a snapshot with `backup fetch "
-            "-at` and restore that file"
-        )
 
 
 # Starting and following a restore
@@ -128,7 +117,6 @@ class Restore(Operation):
 
 def start(connection: Connection, request: RestoreRequest) -> Restore:
     """Request the restore.  For a recent moment, first wait until the change log has it."""
-    require_support(connection, request)
     connection.require_token()
     at = request.at.moment if request.at else None
     # A URL may name another cluster's backups, whose log this scheduler does not write.
@@ -180,15 +168,12 @@ def _canonical_source(source: str) -> str:
 
 def dry_run(connection: Connection, request: RestoreRequest) -> Document:
     """Return the scheduler's dry run, with the leased keys if the cluster is running."""
-    require_support(connection, request)
     result = connection.dry_run("restore", request.fields())
     # `over_living` means that the restore replaces a running cluster.
-    if result["refused"] or not result.get("over_living", request.over_living):
+    if result["refused"] or not result["over_living"]:
         return result
-    # The comparison is optional: any failure, even an old scheduler, becomes a warning.
+    # The comparison is optional: any failure becomes a warning.
     try:
-        if "over_living" not in result:
-            raise Refused("this scheduler is too old: upgrade it")
         connection.require_token()
         connection.reporter.busy("comparing the leased keys of the backup and the cluster")
         path = f"operations/restore/leased-keys?{query_string(request.fields())}"

@@ -23,8 +23,8 @@ class SettingsChange(Operation):
         super().__init__(str(document["text"]))
         self.document = document
         """The scheduler's response."""
-        self.changed = bool(document.get("changed", "no value changes" not in self.message))
-        """Whether anything has changed.  An older scheduler says so only in its message."""
+        self.changed = bool(document["changed"])
+        """Whether anything has changed."""
         self.warnings: tuple[str, ...] = tuple(document.get("warnings", ()))
 
 
@@ -39,7 +39,6 @@ def change_settings(
     connection: Connection, operation: str, fields: Document, version: str
 ) -> SettingsChange:
     """Send the request.  With a `version`, it is refused if the settings have changed since."""
-    # Older schedulers give no version, and do not know the field.
     request = {**fields, "version": version} if version else fields
     try:
         return SettingsChange(connection.submit(operation, request, CHECK_SECONDS).document)

@@ -86,10 +86,10 @@ class Status:
 
     @property
     def proxies(self) -> tuple[ListedProxy, ...]:
-        """The proxies, with the earliest certificate expiry first.  Older schedulers list none."""
+        """The proxies, with the earliest certificate expiry first."""
         return tuple(
             ListedProxy(**{name: proxy[name] for name in fields_dict(ListedProxy)})
-            for proxy in self.document.get("proxies", ())
+            for proxy in self.document["proxies"]
         )
 
     @property

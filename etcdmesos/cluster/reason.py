@@ -541,10 +541,6 @@ class Code(enum.Enum):
         "a CA certificate loaded by {members} is valid only until {until}: run etcd-mesos-ctl "
         "rollout start to load the current one"
     )
-    LOADED_CA_UNKNOWN = (
-        "{members} may have loaded an earlier CA certificate, whose expiry is unknown: run "
-        "etcd-mesos-ctl rollout start to load the current one"
-    )
     CERTIFICATE_NOT_RENEWED = (
         "the certificate of {members} has not been renewed, and is valid only until {until}"
     )
@@ -602,10 +598,6 @@ class Code(enum.Enum):
         "clients that logged in before the reseed or restore at {at} may hang, because etcd does "
         "not refuse their tokens: restart those clients"
     )
-    TOKENS_NEED_ROLLOUT = (
-        "the executor of {members} may be too old to keep clients with a password from hanging "
-        "after a reseed: run etcd-mesos-ctl rollout start"
-    )
     ETCD_VERSIONS_MIXED = (
         "etcd 3.4 ({old}) and 3.5 ({new}) are mixed, so the 3.4 members store new passwords as "
         "empty: do not add users or change passwords until all members run the same version"
@@ -617,8 +609,7 @@ class Code(enum.Enum):
     )
     ETCD_LOG_UNKNOWN = (
         "no member can be launched: the executor of {member} has not checked yet whether etcd "
-        "{given} (-etcd-bin) can read its log; if this persists (older executors never check), "
-        "start the scheduler with etcd {runs}, then start a rollout"
+        "{given} (-etcd-bin) can read its log"
     )
     ETCD_OF_THE_DATA = (
         "{members} exited, and a restart with etcd {given} (-etcd-bin) could not be undone: "

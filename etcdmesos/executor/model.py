@@ -370,14 +370,9 @@ class Model(Stateful):
     last_run_with_long_log: int = 0
     """The run of etcd whose raft log grew too large for the memory, or 0."""
     members_requested: bool = False
-    """Whether the last DescribeCopy asked for the member list.  Older schedulers cannot decode
-    it."""
+    """Whether the last DescribeCopy asked for the member list."""
     incoming_requested: bool = False
-    """Whether it asked for the size of an incoming snapshot, which they cannot decode either."""
-    seed_note_epoch: int | None = None
-    """The epoch of the last scheduler that asked for the seed's note, and so can decode it."""
-    seed_note_requested: bool = False
-    """Whether the last DescribeCopy came from that scheduler."""
+    """Whether it asked for the size of an incoming snapshot."""
     copy_report_due: bool = False
     """Whether a scheduler waits for a CopyReport."""
     fetch_tool_at: float | None = None

@@ -94,11 +94,8 @@ def handle_message(context: Context) -> Context:
         return context.update(log_message=f"ignored a command for another task, {command.task_id}")
     # These two do not touch the data, so they are answered whatever their epoch is.
     if isinstance(command, DescribeCopy):
-        seed_note_epoch = command.epoch if command.with_seed_note else model.seed_note_epoch
         return context.update(
             copy_report_due=True,
-            seed_note_epoch=seed_note_epoch,
-            seed_note_requested=seed_note_epoch == command.epoch,
             members_requested=command.with_members,
             incoming_requested=command.with_incoming,
         )

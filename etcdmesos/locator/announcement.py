@@ -34,7 +34,6 @@ class Announcement:
     cluster_id: str
     """The ID is "" while there is no cluster that clients may use."""
     framework_name: str = ""
-    """Older schedulers do not report it."""
     generation: Generation = field(factory=Generation)
     knows_cluster: bool = True
     """It is False if the scheduler's record is unread, empty or outdated."""
@@ -74,11 +73,9 @@ def parse_announcement(stats: Any, cluster_name: str, asked_at: float = 0.0) -> 
         serves = bool(stats.get("healthy") or stats.get("leader"))
         announcement = Announcement(
             cluster_id=str(stats["cluster_id"]),
-            framework_name=str(stats.get("framework_name", "")),
-            generation=Generation(
-                str(stats.get("framework_id", "")), operator.index(stats.get("generation", 0))
-            ),
-            knows_cluster=bool(stats.get("knows_cluster", True)),
+            framework_name=str(stats["framework_name"]),
+            generation=Generation(str(stats["framework_id"]), operator.index(stats["generation"])),
+            knows_cluster=bool(stats["knows_cluster"]),
             # In the phase "recovering", the scheduler has yet to compare its record with Mesos.
             confirmed=serves and stats["phase"] != "recovering",
             # An external member has no client URL until it has started.

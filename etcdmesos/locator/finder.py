@@ -182,8 +182,7 @@ class Finder:
 
         It is adopted only if the target has the default name, and the master, read during this
         lookup (`master_just_read`), has no framework of that name.  Otherwise both name and ID are
-        checked: restarted schedulers can swap addresses, older ones report no name, and another
-        Mesos may have the same name.
+        checked: restarted schedulers can swap addresses, and another Mesos may have the same name.
         """
         target = self._target
         name = announcement.framework_name
@@ -191,7 +190,7 @@ class Finder:
         own_ids = {*self._master.view.framework_ids, self._current.generation.framework_id} - {""}
         has_default_name = target.framework_name == f"etcd-{target.cluster_name}"
         default_name_is_unused = has_default_name and master_just_read and not own_ids
-        has_other_name = name not in ("", target.framework_name)
+        has_other_name = name != target.framework_name
         may_be_wanted = name == target.framework_name or (has_default_name and master_just_read)
         memory, view = self._unconfirmed, self._master.view
         if memory and may_be_wanted and scheduler_shows_successor(memory, view, announcement):

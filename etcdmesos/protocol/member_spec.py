@@ -15,9 +15,10 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any
 
-from attrs import asdict, field, frozen, validators
+from attrs import field, frozen, validators
 
 from etcdmesos.errors import EtcdMesosError
+from etcdmesos.statemachine.plain_values import to_json_data
 
 _is_text = validators.instance_of(str)
 
@@ -113,25 +114,8 @@ class MemberSpec:
         return f"{self.scheme}://{self.host}:{self.client_port}"
 
     def to_json(self) -> bytes:
-        """Serialize the spec as JSON.
-
-        Older executors reject a field that they do not know, so newer fields are left out while
-        empty.
-        """
-        fields = asdict(self)
-        newer_fields = (
-            "restores",
-            "data_from",
-            "member_id",
-            "members_name",
-            "any_peer",
-            "certified",
-            "listens_on",
-        )
-        for name in newer_fields:
-            if not fields[name]:
-                del fields[name]
-        return json.dumps(fields, sort_keys=True).encode()
+        """Serialize the spec as JSON, without the fields that have their default."""
+        return json.dumps(to_json_data(self, omit_defaults=True), sort_keys=True).encode()
 
     @classmethod
     def from_json(cls, data: bytes) -> MemberSpec:
@@ -148,8 +132,7 @@ class MemberSpec:
 
 SERVE_WHEN_DRAINED = ("ETCD_MESOS_SERVE_WHEN_DRAINED", "true")
 """The environment variable and value that let a member keep serving while its agent is drained,
-until another member has replaced it.  Older executors ignore an unknown variable, but would exit on
-an unknown flag."""
+until another member has replaced it."""
 
 STOP_EARLIER_TASK = ("ETCD_MESOS_STOP_EARLIER_TASK", "true")
 """The variable and value that let a task stop an executor that still runs on the member's data."""
@@ -173,10 +156,7 @@ class VolumeContent(enum.StrEnum):
 
 
 class Down(enum.StrEnum):
-    """Why etcd stays down while its executor keeps the task and the data.
-
-    Executors of earlier versions report TASK_FAILED instead.
-    """
+    """Why etcd stays down while its executor keeps the task and the data."""
 
     CRASHING = "crashing"
     """Several restarts have failed.  The executor continues to retry."""

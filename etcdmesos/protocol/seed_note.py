@@ -9,8 +9,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 LOST_CLUSTER_VARIABLE = "ETCD_MESOS_LOST_CLUSTER"
-"""The environment variable that has the ID of the lost cluster, for the first member of a restore.
-Older executors ignore it."""
+"""The environment variable with the ID of the lost cluster, for the first member of a restore."""
 
 
 @frozen(kw_only=True)

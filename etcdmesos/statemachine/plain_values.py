@@ -10,25 +10,30 @@ import math
 import types
 import typing
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 import attrs
 
 
-def to_json_data(value: Any) -> Any:
-    """Convert `value` to JSON data: dicts, lists and scalars."""
+def to_json_data(value: Any, *, omit_defaults: bool = False) -> Any:
+    """Convert `value` to JSON data: dicts, lists and scalars.
+
+    `omit_defaults` leaves out every field that has its default, at any depth.
+    """
+    convert = partial(to_json_data, omit_defaults=omit_defaults)
     if attrs.has(type(value)):
         return {
-            field.name: to_json_data(getattr(value, field.name))
+            field.name: convert(getattr(value, field.name))
             for field in attrs.fields(type(value))
+            if not (omit_defaults and getattr(value, field.name) == field.default)
         }
     if isinstance(value, enum.Enum):
         return value.value
     if isinstance(value, tuple):
-        return [to_json_data(item) for item in value]
+        return [convert(item) for item in value]
     if isinstance(value, Mapping):
-        return {key: to_json_data(item) for key, item in value.items()}
+        return {key: convert(item) for key, item in value.items()}
     return value
 
 

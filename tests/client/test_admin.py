@@ -270,8 +270,8 @@ def test_the_client_configs_repr_hides_the_token_and_the_zookeeper_password():
     assert TOKEN not in repr(ClientConfig(admin=f"zk://user:{TOKEN}@host:2181/etcd", token=TOKEN))
 
 
-def test_an_operation_that_the_scheduler_lacks_is_refused_with_the_advice_to_upgrade():
+def test_an_operation_that_the_scheduler_lacks_is_refused():
     with cluster_and_client("given healthy") as (_, client):
-        refusal = "is too old for /v1/operations/future: upgrade it first"
+        refusal = "there is no /v1/operations/future"
         with pytest.raises(Refused, match=refusal):
             client.connection.post("future", {})

@@ -10,4 +10,3 @@ FULL_RECORD = decode((Path(__file__).parents[1] / "data/records/schema-5.json").
 COMPLETED_RESEED = evolve(
     FULL_RECORD.reseeds[0], unacknowledged=False, survivor_revision=0, log_fault=""
 )
-"""A completed reseed that uses none of the fields of schema 5."""

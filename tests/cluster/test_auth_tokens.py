@@ -82,37 +82,6 @@ def test_a_learner_is_promoted_only_after_it_has_caught_up(
 
 
 @pytest.mark.parametrize(
-    ("auth", "options", "executor", "warned"),
-    [
-        ("token=t", (), "http://newer/e", True),
-        ("token=t", (), "http://x/e", False),
-        ("", (), "http://newer/e", False),
-        ("token=t", ("--auth-token=jwt,priv-key=/k,sign-method=HS256",), "http://newer/e", False),
-    ],
-)
-def test_status_advises_a_rollout_of_outdated_executors_if_etcd_uses_simple_tokens(
-    auth: str, options: tuple[str, ...], executor: str, warned: bool
-) -> None:
-    """The members run the executor http://x/e, and a scheduler with `executor` takes over.
-
-    `token=t` enables authentication.  An older executor may not raise the raft index in a reseed,
-    and requests with old simple tokens would then hang.  JWTs contain no index.
-    """
-    stage = Stage()
-    stage.settings = evolve(stage.settings, etcd_options=options)
-    stage.play("given healthy")
-    artifacts = evolve(stage.settings.artifacts, executor_uri=executor)
-    stage.settings = evolve(stage.settings, artifacts=artifacts)
-    stage.play("""\
-        start
-        record stored
-        subscribed fw-1
-        running etcd-1 etcd-2 etcd-3""")
-    output = stage.play(f"{ALL_SERVE} {auth}\ntick 5\nfindings")
-    assert ("auth_tokens: tokens_need_rollout(members=etcd-1+etcd-2+etcd-3)" in output) is warned
-
-
-@pytest.mark.parametrize(
     ("index", "hours", "warned"), [(10, 23, True), (10, 25, False), (RAISED_INDEX, 0, False)]
 )
 def test_status_warns_of_stale_auth_tokens_after_a_reseed(

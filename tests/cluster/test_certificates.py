@@ -122,10 +122,7 @@ def test_a_scheduler_without_the_ca_exits_if_the_cluster_uses_tls(stage) -> None
 
 
 def test_the_member_spec_has_tls_fields_only_if_tls_is_on(stage) -> None:
-    """The `stage` fixture has TLS on.
-
-    Older executors reject unknown fields, such as `members_name`.
-    """
+    """The `stage` fixture has TLS on."""
     plain = Stage()
     plain.play("given started")
     for cluster, secure in ((stage, True), (plain, False)):

@@ -152,20 +152,6 @@ def test_a_member_that_reports_an_old_ca_counts_as_outdated() -> None:
     assert list(outdated_voters(cluster.model)) == ["etcd-2"]
 
 
-@pytest.mark.parametrize("launched_with", [OLD_CA, NEW_CA])
-def test_status_warns_if_the_expiry_of_a_members_ca_is_unknown(
-    launched_with,
-) -> None:
-    """A scheduler with NEW_CA takes over, and no executor reports an expiry.
-
-    Executors of earlier versions never do.  The warning is only for members launched with another
-    CA.
-    """
-    cluster = ExpiringCluster(tls=launched_with)
-    cluster.fail_over()
-    assert ("whose expiry is unknown" in cluster.warnings()) is (launched_with is OLD_CA)
-
-
 def test_status_warns_of_a_member_certificate_that_has_not_been_renewed() -> None:
     """The CA is valid for a year, but the certificate of etcd-2 itself expires in 100 s."""
     cluster = ExpiringCluster(tls=NEW_CA)

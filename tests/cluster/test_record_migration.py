@@ -17,7 +17,7 @@ from etcdmesos.cluster.status.reseed import reseed_stats
 from etcdmesos.cluster.status.restore import describe_restore, restore_stats
 from etcdmesos.errors import RecordUnreadable
 from tests.cluster import make
-from tests.cluster.example_records import COMPLETED_RESEED, FULL_RECORD
+from tests.cluster.example_records import FULL_RECORD
 from tests.cluster.stage import Stage
 
 DATA = Path(__file__).parents[1] / "data"
@@ -26,7 +26,6 @@ SCHEMA_4_BYTES, SCHEMA_5_BYTES = (
 )
 EMPTY_RECORD = Record(cluster_name="test", framework_name="etcd-test", target_size=3)
 COMPLETED_RESTORE = make.completed_restore(1, "etcd-1")
-ROLLBACK = evolve(FULL_RECORD.reseed, details=RestoreDetails())
 
 
 def test_schema_migration_splits_combined_values_into_separate_fields():
@@ -36,7 +35,7 @@ def test_schema_migration_splits_combined_values_into_separate_fields():
     """
     record = decode(SCHEMA_4_BYTES)
     assert record == FULL_RECORD
-    assert json.loads(encode(record)) == json.loads(SCHEMA_5_BYTES)
+    assert record == decode(SCHEMA_5_BYTES)
     members = (*record.members, *record.lost_members, record.leftovers[0].member)
     assert [member.metrics_port for member in members] == [31010, 31020, 31030]
     assert record.restores[1].why == "all members were lost"
@@ -81,51 +80,6 @@ def test_old_scheduler_state_with_a_malformed_field_is_refused_as_damaged(field,
         decode(json.dumps({**json.loads(SCHEMA_4_BYTES), field: value}).encode())
 
 
-def test_a_record_without_new_fields_keeps_schema_4():
-    record = evolve(
-        EMPTY_RECORD,
-        members=(make.member(1, "a"),),
-        restores=(COMPLETED_RESTORE,),
-        reseeds=(COMPLETED_RESEED,),
-        reseed=ROLLBACK,
-    )
-    assert json.loads(encode(record))["schema"] == 4
-
-
-NEED_SCHEMA_5 = {
-    "metrics port": {"members": FULL_RECORD.members},
-    "lost member's metrics port": {"lost_members": FULL_RECORD.lost_members},
-    "leftover's metrics port": {"leftovers": FULL_RECORD.leftovers},
-    "rollback's details": {"reseed": FULL_RECORD.reseed},
-    "unacknowledged reseed": {"reseeds": (evolve(COMPLETED_RESEED, unacknowledged=True),)},
-    "survivor's revision": {"reseeds": (evolve(COMPLETED_RESEED, survivor_revision=1),)},
-    "log fault": {"reseeds": (evolve(COMPLETED_RESEED, log_fault="damaged"),)},
-    "unacknowledged restore": {"restores": (evolve(COMPLETED_RESTORE, unacknowledged=True),)},
-    "undo backup": {"restores": (evolve(COMPLETED_RESTORE, undo_backup="undo"),)},
-    "former cluster": {"restores": (evolve(COMPLETED_RESTORE, former_cluster_state="closed"),)},
-    "restore's details": {
-        "restores": (evolve(COMPLETED_RESTORE, details=FULL_RECORD.reseed.details),)
-    },
-    "extension": {"extensions": {"later": 1}},
-    "text in a restore's why": {"restores": (evolve(COMPLETED_RESTORE, why="a (point in time)"),)},
-    "text in a rollback's why": {"reseed": evolve(ROLLBACK, why="a; warning: b")},
-    "text in past": {
-        "restores": (evolve(COMPLETED_RESTORE, former_data_locations=("backup on a in /sandbox",)),)
-    },
-    "text in an attribute": {
-        "members": (evolve(make.member(1, "a"), attributes={"etcd-mesos/metrics-port": "x"}),)
-    },
-}
-
-
-@pytest.mark.parametrize("fields", NEED_SCHEMA_5.values(), ids=NEED_SCHEMA_5)
-def test_scheduler_state_is_saved_with_schema_5_if_a_schema_4_reader_would_misread_it(fields):
-    """Each case has a field that is new in schema 5, or a text that schema 4 would parse as one."""
-    record = evolve(EMPTY_RECORD, **fields)
-    assert json.loads(encode(record))["schema"] == 5
-    assert decode(encode(record)) == record
-
-
 @pytest.mark.parametrize("why", ["a (point in time)", "a; warning: b", "a; skipped: b c"])
 def test_the_free_text_reason_of_a_saved_restore_is_never_parsed_for_its_details(why):
     """Schema 4 packed details into `why` with these phrases, which must now have no effect.
@@ -145,5 +99,5 @@ def test_unknown_extension_fields_in_scheduler_state_survive_a_load_and_a_save()
         **json.loads(SCHEMA_5_BYTES),
         "extensions": {"later": {"a": [1, 2.5, None, True, "b", {}]}},
     }
-    assert json.loads(encode(decode(json.dumps(stored).encode()))) == stored
-    assert "extensions" not in json.loads(encode(EMPTY_RECORD))
+    saved = json.loads(encode(decode(json.dumps(stored).encode())))
+    assert saved["extensions"] == stored["extensions"]

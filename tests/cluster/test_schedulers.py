@@ -48,7 +48,7 @@ def published_contender(**fields):
 def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
     """Flags that belong to one machine, such as ports and paths, do not count as differences.
 
-    The ZooKeeper password is not published.  An older release publishes no flags at all.
+    The ZooKeeper password is not published.
     """
     active = published_contender(admin_token_file="/a", backup_private_key_file="/key")
     zookeeper = "zk://user:hunter2@zk:2181/path"
@@ -60,13 +60,11 @@ def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
         auto_reseed=False,
     )
     assert b"hunter2" not in standby
-    released = b'{"host": "old", "pid": 1, "admin": "old:1"}'
-    schedulers = tuple(map(Contender.from_bytes, (active, standby, released)))
+    schedulers = tuple(map(Contender.from_bytes, (active, standby)))
     rows = scheduler_list(evolve(make.CONTROLLER.start(make.settings()), schedulers=schedulers))
     assert [[item["text"] for item in row["differences"]] for row in rows] == [
         [],
         ["has -auto-reseed=false (active: true)", "lacks -backup-private-key-file"],
-        [],
     ]
 
 

@@ -78,23 +78,14 @@ def test_the_data_directory_is_read_again_if_a_reseed_began_during_the_read() ->
     assert [report.cluster_id for report in world.copy_reports] == [CLUSTER_ID]
 
 
-def test_the_seeds_note_is_reported_only_to_the_epoch_that_has_asked_for_it() -> None:
-    """A scheduler of an earlier version would reject the report.  A new one asks in both ways."""
+def test_the_seeds_note_is_reported() -> None:
     note = SeedNote(generation=2, revision=5, replaced={"old": ReplacedData(member_id="m")})
     world = WORLD_BY_PHASE["running"]()
-
-    def reported_note(epoch: int, with_seed_note: bool = False) -> SeedNote | None:
-        world.order(DescribeCopy(task_id=TASK, epoch=epoch, with_seed_note=with_seed_note))
-        world.pending.remove(world.pending_of(ReadCopy)[0])
-        world.feed(ev.CopyRead(cluster_id=CLUSTER_ID, revision=7, seed_note=note))
-        world.settle()
-        return world.copy_reports.pop().seed_note
-
-    assert reported_note(5) is None
-    assert reported_note(5, with_seed_note=True) == note
-    assert reported_note(5) == note
-    assert reported_note(6) is None
-    assert reported_note(4) is None
+    world.order(DESCRIBE)
+    world.pending.remove(world.pending_of(ReadCopy)[0])
+    world.feed(ev.CopyRead(cluster_id=CLUSTER_ID, revision=7, seed_note=note))
+    world.settle()
+    assert world.copy_reports.pop().seed_note == note
 
 
 def test_the_executor_reports_having_no_etcd_data_after_an_invalid_task_launch() -> None:

@@ -60,6 +60,10 @@ def stats(**changes: Any) -> dict[str, Any]:
     """Return the body of the active scheduler's /stats."""
     body = {
         "cluster_name": "c",
+        "framework_name": "etcd-c",
+        "framework_id": "",
+        "generation": 0,
+        "knows_cluster": True,
         "role": "leader",
         "cluster_id": ID,
         "phase": "healthy",

@@ -13,11 +13,11 @@ from tests.proxy.driver import STATIC_FRONT, ProxyDriver
 
 
 @pytest.mark.parametrize("master_is_up", [True, False])
-@pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
+@pytest.mark.parametrize("name", ["staging", "etcd-c"], ids=["other name", "other Mesos"])
 def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_up):
     """Another framework's scheduler takes over the address, and announces its own cluster.
 
-    It reports another name, no name, or the same name with another framework ID.  `clusters_found`
+    It reports another name, or the same name with another framework ID.  `clusters_found`
     returns the distinct results of 100 s of lookups.
     """
     site = FakeSite(admin_urls=(ADMIN_URL,))
@@ -38,7 +38,7 @@ def test_another_framework_at_the_schedulers_address_is_ignored(name, master_is_
 
 
 @pytest.mark.parametrize("admin_urls", [(), (ADMIN_URL,)])
-@pytest.mark.parametrize("name", ["staging", "", "etcd-c"], ids=["new", "older", "other Mesos"])
+@pytest.mark.parametrize("name", ["staging", "etcd-c"], ids=["other name", "other Mesos"])
 def test_the_first_lookup_ignores_a_scheduler_that_belongs_to_another_framework(name, admin_urls):
     """The master lists framework fw-1, named "etcd-c", whose members 1 to 3 serve cluster `ID`.
 

@@ -122,10 +122,13 @@ def test_an_inactive_frameworks_members_are_used_only_if_no_active_framework_has
 def test_the_cluster_id_and_client_urls_are_parsed_from_the_active_schedulers_stats() -> None:
     """`stats()` is a /stats body with cluster `ID`, one member, and "nothing" as its `why`."""
     assert parse_announcement(stats(), "c") == Announcement(
-        cluster_id=ID, client_urls=("http://10.0.0.1:31001",), status_message="nothing"
+        cluster_id=ID,
+        framework_name="etcd-c",
+        client_urls=("http://10.0.0.1:31001",),
+        status_message="nothing",
     )
     assert parse_announcement(stats(cluster_id="", members=[]), "c") == Announcement(
-        cluster_id="", status_message="nothing"
+        cluster_id="", framework_name="etcd-c", status_message="nothing"
     )
     for phase in ("reseeding", "restoring"):
         seeding = parse_announcement(stats(phase=phase), "c")

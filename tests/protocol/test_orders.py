@@ -13,8 +13,6 @@ from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import (
     MESSAGE_TYPES,
     BadMessage,
-    CopyReport,
-    DescribeCopy,
     Hold,
     Message,
     Order,
@@ -79,8 +77,8 @@ def test_each_executor_command_has_a_unique_type_name() -> None:
     assert {kind for kind in kinds if not kind.__subclasses__()} <= set(MESSAGE_TYPES.values())
 
 
-def test_a_newer_optional_field_is_encoded_only_when_set() -> None:
-    """Released executors refuse an order with a field that they do not know."""
+def test_a_field_that_has_its_default_is_omitted() -> None:
+    """Running executors refuse an order with a field that they do not know."""
     order = TakeSnapshot(task_id="t", epoch=1, generation=2)
     assert json.loads(encode(order)) == {
         "type": "snapshot",
@@ -92,27 +90,11 @@ def test_a_newer_optional_field_is_encoded_only_when_set() -> None:
     assert "secret" not in repr(attrs.evolve(order, user_token="secret"))
 
 
-@pytest.mark.parametrize(
-    ("message", "released"),
-    [
-        (
-            Hold(task_id="t", epoch=1, generation=2, in_force=1),
-            b'{"epoch": 1, "generation": 2, "in_force": 1, "task_id": "t", "type": "hold"}',
-        ),
-        (
-            DescribeCopy(task_id="t", epoch=1),
-            b'{"epoch": 1, "task_id": "t", "type": "describe_copy"}',
-        ),
-        (
-            CopyReport(task_id="t", epoch=1, generation=2),
-            (
-                b'{"cluster_id": "", "down": "", "epoch": 1, "generation": 2, "reason": "", '
-                b'"revision": 0, "sandbox": "", "seeded": 0, "task_id": "t", "type": "copy_report"}'
-            ),
-        ),
-    ],
-)
-def test_a_message_that_says_nothing_of_a_seed_has_the_bytes_that_released_versions_send(
-    message: Message, released: bytes
-) -> None:
-    assert encode(message) == released
+def test_a_default_is_omitted_at_any_depth_and_other_empty_values_are_sent() -> None:
+    snapshot = orders.SavedSnapshot(sha256="", size=0, revision=1, applied_index=0, path="p")
+    assert json.loads(encode(Report(task_id="t", epoch=0, snapshot=snapshot))) == {
+        "type": "report",
+        "task_id": "t",
+        "epoch": 0,
+        "snapshot": {"sha256": "", "size": 0, "revision": 1, "applied_index": 0, "path": "p"},
+    }

@@ -460,7 +460,7 @@ components:
               host: {type: string}
               pid: {type: integer}
               admin: {type: string, description: "The address of its admin interface, host:port"}
-              version: {type: string, description: Empty for an earlier version that publishes neither this nor its settings}
+              version: {type: string}
               active: {type: boolean}
               differences:
                 description: The settings in which it differs from the active scheduler

@@ -19,9 +19,6 @@ from starlette.routing import Route
 from etcdmesos.adapters.http.artifacts import Ticket
 from etcdmesos.adapters.http.connection import LONG_REQUEST
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.loggers import get_logger
-
-log = get_logger(__name__)
 
 IDLE_SECONDS = 60.0
 """How long an executor may send nothing.  It gives up by itself before that."""
@@ -73,11 +70,6 @@ class Intake:
         receive = self._claim(request)
         if receive is None:
             return PlainTextResponse("no such backup is expected\n", status_code=404)
-        if request.url.scheme != "https":
-            log.warning(
-                "an executor of an earlier version sends its snapshot without TLS: run "
-                "etcd-mesos-ctl rollout start"
-            )
         request.scope[LONG_REQUEST] = True
         body = _Body(request)
         threading.Thread(

@@ -1,9 +1,8 @@
 """Builds and parses URLs with their server's certificate: http://HOST:PORT/PATH#tls=CERTIFICATE.
 
 The scheduler gives executors such URLs for snapshots that must not cross the network in plaintext.
-An executor connects with TLS and trusts only that certificate.  Executors of earlier versions
-ignore the fragment and use plain HTTP.  Executors import this module, so it needs no TLS library
-besides the standard one.
+An executor connects with TLS and trusts only that certificate.  Executors import this module, so
+it needs no TLS library besides the standard one.
 """
 
 from urllib.parse import quote, unquote

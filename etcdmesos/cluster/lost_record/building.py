@@ -145,7 +145,7 @@ def build_record(
         record,
         cluster_id=listing.cluster_id,
         served=True,
-        starts_from=Origin.EMPTY,  # the default, which earlier schedulers can read
+        starts_from=Origin.EMPTY,  # the default; it no longer matters once the cluster has served
         members=tuple(members),
         next_member=unused_member_number(model, inventory, members),
         move=move,

@@ -17,7 +17,7 @@ from etcdmesos.cluster.lost_record.remains import MesosInventory, possible_data_
 from etcdmesos.cluster.missing_data import search_pause
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, leftover_view_of
 from etcdmesos.cluster.state.model import Context, with_leftovers
-from etcdmesos.cluster.state.observations import MAX_DESCRIBE_REQUESTS, DescribeRequests
+from etcdmesos.cluster.state.observations import DescribeRequests
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.mesos.tasks import ALIVE
@@ -105,14 +105,11 @@ def _ask_for_description(context: Context, copy: Leftover) -> Context:
     requests = model.task_view(task_id).describe_requests
     if context.now < requests.retry_at:
         return context.wake_by(requests.retry_at)
-    # An executor of an earlier version ignores a request that asks for the member list.  Omit the
-    # list, so that the executor at least reports its cluster ID.
-    seems_earlier_version = report is None and requests.count >= MAX_DESCRIBE_REQUESTS
-    with_members = not seems_earlier_version
-    command = DescribeCopy(task_id=task_id, epoch=model.record.epoch, with_members=with_members)
+    command = DescribeCopy(
+        task_id=task_id, epoch=model.record.epoch, with_members=True, with_seed_note=True
+    )
     requests = DescribeRequests(
         count=requests.count + 1, retry_at=context.now + model.settings.order_again
     )
     context = context.update_task_view(task_id, describe_requests=requests)
-    context = context.emit(executor_message(copy.member, evolve(command, with_seed_note=True)))
     return context.wake_by(requests.retry_at).emit(executor_message(copy.member, command))

@@ -9,10 +9,9 @@ from etcdmesos.cluster.state.observations import CertificateView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates
-from etcdmesos.statemachine.asking import exponential_backoff
 
 MAX_POLL_SECONDS = 600.0
-"""Requests to an executor are at most this far apart.  Older executors never answer them."""
+"""Requests to an executor are at most this far apart."""
 
 
 def poll_certificate_expiry(context: Context) -> Context:
@@ -40,7 +39,7 @@ def _ask_for_expiry(context: Context, member: Member, view: CertificateView) -> 
     renew = view.report is not None and _renewal_may_help(model, view.report, now)
     task_id = member.tasks[-1].id
     command = DescribeCertificates(task_id=task_id, epoch=model.record.epoch, renew=renew)
-    view = evolve(view, asked_at=now, times_asked=view.times_asked + 1)
+    view = evolve(view, asked_at=now)
     context = context.update_task_view(task_id, certificates=view)
     context = context.emit(executor_message(member, command))
     return context.wake_by(now + _poll_interval(model, view, now))
@@ -51,8 +50,7 @@ def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
     report = view.report
     min_interval = model.settings.order_again  # the delay before any command is repeated
     if report is None:
-        # Back off, because an executor of an older version never answers.
-        return exponential_backoff(min_interval, MAX_POLL_SECONDS, view.times_asked)
+        return min_interval
     expired = report.expiry.usable_until < model.unix_time(now)
     return min_interval if expired or _renewal_may_help(model, report, now) else MAX_POLL_SECONDS
 

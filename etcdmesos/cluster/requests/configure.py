@@ -142,8 +142,6 @@ def _consequences(after: Model) -> Iterator[str]:
     flags = " ".join(missing_flags(evolve(after, settings=own_settings(after))))
     if flags and not warning and after.settings.backups is None:
         yield f"there are no backups, so a lost record loses {flags} unless the files have it too"
-    if after.record.config is not None and len({s.version for s in after.schedulers}) > 1:
-        yield "a standby has another version: if it is older, it may be unable to take over"
 
 
 def _place_again(context: Context) -> Context:

@@ -423,7 +423,7 @@ def _decide_in_extending(context: Context, reseed: Reseed) -> Decision | NotYet:
     if error := command_failure(report, orders.ExtendSnapshot):
         why = error
     elif idle and command_timed_out(context, member, _confirmation_timeout(model)):
-        why = "its executor does not answer, and may be an older version"
+        why = "its executor does not answer"
     elif context.now < deadline:
         return NotYet(deadline)
     else:

@@ -12,78 +12,11 @@ import attrs
 import cattrs
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
-from etcdmesos.backups.source import Source
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig
-from etcdmesos.cluster.state.record import (
-    SCHEMA,
-    FormerMemberVolume,
-    Leftover,
-    Member,
-    Record,
-    RecordedTask,
-    Rollout,
-)
-from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed, SeedSnapshot
-from etcdmesos.cluster.state.restore import NO_DETAILS, CompletedRestore, RestorePoint
+from etcdmesos.cluster.state.record import SCHEMA, Record
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.mesos import json_text
 
 Stored = Mapping[str, Any]
-
-_SCHEMA_7_SETTINGS = {
-    "allow_mixed_versions", "auto_compaction_retention", "auto_defrag", "auto_reseed",
-    "backup_drill_interval", "backup_interval", "backup_keep", "change_log_interval",
-    "cluster_size", "compare_interval", "constraints", "container_image", "etcd_option",
-    "failover_timeout_seconds", "member_timeout", "mesos_offer_refuse_seconds", "plain_metrics",
-    "probe_interval_seconds", "probe_timeout_seconds", "repair_slow_members", "reseed_policy",
-    "reseed_timeout", "restore_older", "restore_policy", "rolling_update", "sandbox_cpu_limit",
-    "sandbox_disk_limit", "sandbox_mem_limit", "single_instance_per_slave", "volume_size",
-    "volume_type",
-}  # fmt: skip
-"""The settings that every reader of schema 7 knows.  Never add to them: later ones are optional."""
-
-_OPTIONAL_FIELDS: Mapping[type, tuple[str, ...]] = {
-    ClusterConfig: tuple({flag.key for flag in CLUSTER_FLAGS.values()} - _SCHEMA_7_SETTINGS),
-    RecordedTask: ("new_address", "new_ports"),
-    Member: ("metrics_port", "external_urls", "corrupt"),
-    Rollout: ("without_backup",),
-    Source: ("at", "without_leased"),
-    RestorePoint: ("moment", "closed", "caveat", "without_leased", "without_alarms"),
-    SeedSnapshot: ("last_index", "last_term", "tail"),
-    Reseed: (
-        "restore_point",
-        "undo_backup",
-        "undo_pending",
-        "restarted",
-        "survivor_revision",
-        "log_fault",
-        "details",
-    ),
-    Leftover: ("tail",),
-    FormerMemberVolume: ("disposable",),
-    CompletedReseed: ("backup", "survivor_revision", "log_fault", "unacknowledged"),
-    CompletedRestore: ("undo_backup", "former_cluster_state", "unacknowledged", "details"),
-    Record: (
-        "lost_revision",
-        "move",
-        "removed_external_members",
-        "starts_from",
-        "unended_backups",
-        "earlier_origins",
-        "first_framework_id",
-        "leftovers",
-        "doubtful_volumes",
-        "deferred_restore",
-        "corrupt_removed",
-        "suspect_logs",
-        "closure",
-        "config",
-        "protections",
-        "extensions",
-    ),
-}
-"""These fields are omitted while they have their default, because older schedulers reject fields
-that they do not know."""
 
 
 def _stored_keys(kind: type) -> dict[str, str]:
@@ -97,12 +30,8 @@ def by_stored_key(value: attrs.AttrsInstance) -> dict[str, Any]:
 
 
 def _overrides(kind: type) -> dict[str, Any]:
-    """Tell cattrs the key of each field of `kind`, and whether to omit it at its default."""
-    optional = _OPTIONAL_FIELDS.get(kind, ())
-    return {
-        name: override(rename=key, omit_if_default=name in optional)
-        for name, key in _stored_keys(kind).items()
-    }
+    """Tell cattrs the key of each field of `kind`."""
+    return {name: override(rename=key) for name, key in _stored_keys(kind).items()}
 
 
 _converter = cattrs.Converter(forbid_extra_keys=True, unstruct_collection_overrides={tuple: list})
@@ -115,17 +44,8 @@ _converter.register_structure_hook_factory(
 
 
 def encode(record: Record) -> bytes:
-    """Return the bytes to store for `record`.
-
-    Use the oldest schema that fits, down to 4, so that the scheduler can still be downgraded.
-    """
-    stored = _converter.unstructure(record)
-    # Schemas 7 and 6 each added one field, which the converter omits while it has its default.
-    if record.schema == 7 and "config" not in stored:
-        stored["schema"] = 6
-    if stored["schema"] == 6 and "protections" not in stored:
-        stored["schema"] = 4 if _fits_schema_4(record, stored) else 5
-    return json.dumps(stored, sort_keys=True).encode()
+    """Return the bytes to store for `record`: all of its fields, in the current schema."""
+    return json.dumps(_converter.unstructure(record), sort_keys=True).encode()
 
 
 def decode(data: bytes) -> Record:
@@ -152,25 +72,6 @@ def decode(data: bytes) -> Record:
         # cattrs raises an ExceptionGroup with errors of any type.  All make the record unusable.
         detail = "; ".join(cattrs.transform_error(error))
         raise RecordUnreadable(f"the stored record is damaged: {detail}") from error
-
-
-def _fits_schema_4(record: Record, stored: Stored) -> bool:
-    """Return whether `record`, whose JSON is `stored`, can be written in schema 4.
-
-    It must use no field of schema 5.  Schema 4 encoded some of those fields inside texts, so no
-    text may look like such an encoding either.
-    """
-    former_members = (*record.lost_members, *(leftover.member for leftover in record.leftovers))
-    uses_new_field = (
-        record.extensions
-        or any(member.metrics_port for member in (*record.members, *former_members))
-        or any(recovery.unacknowledged for recovery in record.recoveries)
-        or any(reseed.survivor_revision or reseed.log_fault for reseed in record.reseeds)
-        or any(restore.undo_backup or restore.former_cluster_state for restore in record.restores)
-        or any(restore.details != NO_DETAILS for restore in record.restores)
-        or (record.reseed is not None and record.reseed.details != NO_DETAILS)
-    )
-    return not uses_new_field and _migrate_from_4(stored) == stored
 
 
 # Each migration takes the JSON of schema n, and returns that of schema n + 1 without changing its

@@ -18,8 +18,7 @@ class Contender:
     """The address of the scheduler's admin API, as host:port."""
     version: str = ""
     settings: Mapping[str, str] = field(default={}, hash=False)
-    """The settings that should be the same on all schedulers, without secrets.  Earlier versions
-    publish neither these nor their version."""
+    """The settings that should be the same on all schedulers, without secrets."""
 
     def __str__(self) -> str:
         """Return the scheduler's display name.  Standbys parse the admin address from it."""
@@ -38,8 +37,8 @@ class Contender:
                 host=str(stored["host"]),
                 pid=int(stored["pid"]),
                 admin=str(stored["admin"]),
-                version=str(stored.get("version", "")),
-                settings={name: str(value) for name, value in stored.get("settings", {}).items()},
+                version=str(stored["version"]),
+                settings={name: str(value) for name, value in stored["settings"].items()},
             )
         except ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError:
             return None

@@ -69,7 +69,7 @@ class DescribeRequests:
 
 
 MAX_DESCRIBE_REQUESTS = 2
-"""An executor that ignores this many requests is assumed to be of an earlier version."""
+"""An executor that ignores this many requests is no longer waited for."""
 
 
 @frozen(kw_only=True)
@@ -124,7 +124,6 @@ class CertificateView:
     """The agent's clock was this many seconds ahead when the report arrived."""
     asked_at: float = -math.inf
     """When the executor was last asked for a report."""
-    times_asked: int = 0
 
 
 @frozen(kw_only=True)

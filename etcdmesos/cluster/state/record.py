@@ -512,11 +512,7 @@ class Record:
     """The parts of the change log that have yet to be marked as suspect at the backup target."""
     pause: Pause | None = None
     closure: Closure | None = None
-    """Set while the cluster is closed to writes, or is being closed or reopened.
-
-    Earlier schedulers reject a record with this field.  They would mistake the closure's alarm for
-    corruption.
-    """
+    """Set while the cluster is closed to writes, or is being closed or reopened."""
     rollout: Rollout | None = None
     move: Move | None = None
     """The move into or out of Mesos that is in progress."""

@@ -1,7 +1,6 @@
 """The record keeps these facts in order to judge what the backup target lists.
 
-They are stored in `extensions`, so a standby of an earlier release can still take over.  It leaves
-them outdated, which does no harm.
+They are stored in `extensions`.  An outdated note does no harm.
 """
 
 from typing import Any

@@ -342,10 +342,10 @@ findings:
       Give the scheduler [an etcd user](guide/security.md#users-and-roles), or see [when certificates are
       rejected](guide/security.md#when-certificates-are-rejected)
   auth_tokens:
-    reasons: old_tokens_hang, tokens_need_rollout
+    reasons: old_tokens_hang
     means: Clients with a password may hang after a reseed or restore, because etcd does not refuse their old tokens
     do: >-
-      Restart any client that hangs, and run `etcd-mesos-ctl rollout start` if members have an older executor; see
+      Restart any client that hangs; see
       [clients' tokens](guide/security.md#tokens-of-clients)
   cluster_id_mismatch:
     reasons: member_of_other_cluster, list_of_other_cluster

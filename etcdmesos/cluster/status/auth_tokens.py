@@ -5,7 +5,6 @@ They hang if the new cluster starts at a low raft index, as `etcd/seed_index.py`
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.queries.launch_config import program_versions
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
@@ -20,9 +19,8 @@ LOW_INDEX_WARNING_SECONDS = 24 * 3600.0
 def auth_token_warnings(model: Model, now: float) -> Iterator[Reason]:
     """Warn if clients with an auth token from before a reseed or restore may hang.
 
-    A simple token contains a raft index, and requests hang until the new cluster reaches it.  One
-    warning is for a recent recovery that left the index low.  Another is for members whose executor
-    may be too old to raise the index next time.
+    A simple token contains a raft index, and requests hang until the new cluster reaches it.  The
+    warning is for a recent recovery that left the index low.
     """
     if not auth_enabled(model):
         return
@@ -33,16 +31,6 @@ def auth_token_warnings(model: Model, now: float) -> Iterator[Reason]:
             is_recent = model.unix_time(now) < recovery.at + LOW_INDEX_WARNING_SECONDS
             if recovery.generation == record.generation and is_recent:
                 yield Reason(Code.OLD_TOKENS_HANG, at=iso(recovery.at))
-    # Executors do not report their release, so any other executor may be an older one.  A rebuilt
-    # record does not say which executor a member has.
-    own_executor = program_versions(model.settings.artifacts)["executor"]
-    outdated = tuple(
-        member.name
-        for member in exposed
-        if member.launch_config.get("executor") not in (None, own_executor)
-    )
-    if outdated:
-        yield Reason(Code.TOKENS_NEED_ROLLOUT, members=outdated)
 
 
 def _uses_simple_tokens(member: Member) -> bool:

@@ -8,12 +8,10 @@ from etcdmesos.cluster.queries.expiry import (
     expired_voters,
     loaded_other_ca,
 )
-from etcdmesos.cluster.queries.launch_config import current_launch_config
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.observations import MAX_DESCRIBE_REQUESTS
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.settings import TlsSettings
 from etcdmesos.units import iso
@@ -46,11 +44,8 @@ def _member_certificate_warnings(model: Model, tls: TlsSettings, now: float) -> 
         for code, until in _member_expiries(model, member, tls, now):
             expiries_by_code.setdefault(code, {})[member.name] = until
     for code, expiry_by_member in expiries_by_code.items():
-        names = tuple(expiry_by_member)
-        if code is Code.LOADED_CA_UNKNOWN:
-            yield Reason(code, members=names)
-        else:
-            yield Reason(code, members=names, until=iso(min(expiry_by_member.values())))
+        until = min(expiry_by_member.values())
+        yield Reason(code, members=tuple(expiry_by_member), until=iso(until))
 
 
 def _member_expiries(
@@ -59,19 +54,14 @@ def _member_expiries(
     """Yield a code and an expiry time for each certificate of the member that needs a warning.
 
     The member may have loaded another CA that expires before the scheduler's CA.  Or its own
-    certificate may not have been renewed.  The time is 0 if the member does not report its CA.
+    certificate may not have been renewed.
     """
     view = certificate_view(model, member)
     unix_now = model.unix_time(now)
-    if view is None or certificate_expired_at(model, member, now) is not None:
-        return  # a certificate that has already expired is reported by `diagnose_member`
-    if view.report is None:
-        wanted_ca = current_launch_config(model.record, model.settings)["authority"]
-        executor_never_reports = view.times_asked >= MAX_DESCRIBE_REQUESTS
-        launched_with_other_ca = member.launch_config.get("authority") != wanted_ca
-        if executor_never_reports and launched_with_other_ca:
-            yield Code.LOADED_CA_UNKNOWN, 0.0
+    if view is None or view.report is None:
         return
+    if certificate_expired_at(model, member, now) is not None:
+        return  # a certificate that has already expired is reported by `diagnose_member`
     expiry = view.report.expiry
     member_expiry, member_ca_expiry = expiry.own_until, expiry.chain_until
     scheduler_ca_expiry = tls.until

@@ -2,7 +2,7 @@
 
 Each succeeds only once the cluster is healthy, because a script's next command expects that.  The
 scheduler applies these rules to its model.  The client applies them to the status if the scheduler
-is older or has lost the request, so this module must stay quick to import.
+has lost the request, so this module must stay quick to import.
 """
 
 from collections.abc import Mapping, Sequence
@@ -22,13 +22,10 @@ class Result:
 
 
 def is_healthy(status: Mapping[str, Any]) -> bool:
-    """Return whether /v1/status shows a healthy cluster of full size, and no operation.
-
-    Only `phase` is required, because users' stubs of the API have just what earlier clients read.
-    """
+    """Return whether /v1/status shows a healthy cluster of full size, and no operation."""
     size = len(status.get("members", ()))
     complete = "members" not in status or size == status.get("cluster_size", size)
-    # The findings decide for an older scheduler, which reports no verdict.
+    # The verdict does not reflect all of these findings, such as a lost revision.
     sound = not overruling_verdict(status) and all(
         finding.get("name") not in ("corrupt", "closed", "nospace")
         for finding in status.get("findings", ())

@@ -452,15 +452,6 @@ def test_a_restore_without_the_change_log_chooses_the_newest_snapshot(port, firs
     assert (point.name, point.revision, point.moment) == (first.backup_name(9), 9, None)
 
 
-@pytest.mark.parametrize("extra_flags", [(), ("-dry-run",)])
-def test_a_point_in_time_restore_is_refused_if_the_scheduler_is_too_old(run, extra_flags):
-    """The stub scheduler describes its restore operation without the parameter `at`."""
-    restore = {"name": "restore", "parameters": {"properties": {"source": {}, "older": {}}}}
-    with closing(Server({"/stats": LEADER, "/v1/operations": {"operations": [restore]}})) as old:
-        error = error_of(run, "restore", "-at=5", *extra_flags, flags=[f"-admin={old.address}"])
-    assert "too old for -at" in error
-
-
 # changes
 
 

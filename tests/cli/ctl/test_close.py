@@ -12,6 +12,7 @@ from tests.support.admin_stand import TOKEN
 def test_the_close_command_prints_restore_flags_with_its_s3_endpoint_and_region():
     backups = {"target": "s3://b", "s3_endpoint": "http://east", "s3_region": "eu-west-1"}
     closure = {"stage": "closed", "failure": "", "text": "closed", "revision": 7}
+    closure["checking_users"] = False
     status = {"phase": "closed", "why": "", "cluster_name": "prod", "closure": closure}
     pages = {
         "/stats": {"role": "leader", "why": ""},

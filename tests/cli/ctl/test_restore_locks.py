@@ -1,13 +1,8 @@
 """What a restore of the whole cluster says and saves about leased keys."""
 
-from contextlib import closing
-
 import pytest
-from starlette.applications import Starlette
-from starlette.routing import Route
 
 from etcdmesos.adapters.admin.leased_keys import MAX_LEASES, ClusterLeases
-from etcdmesos.adapters.http.server import HttpServer, Json
 from etcdmesos.backups.keys import Entry
 from etcdmesos.backups.leases import (
     describe_leased_changes,
@@ -15,7 +10,6 @@ from etcdmesos.backups.leases import (
     two_lock_holders_warning,
 )
 from etcdmesos.cli import ctl
-from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state.codec import decode, encode
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster_after, run_on_terminal
 from tests.cli.ctl.stories import FINISH_RESTORE
@@ -111,12 +105,8 @@ def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
 
 @pytest.mark.parametrize("without_leased", [False, True])
 @pytest.mark.parametrize("story", [BACKED_UP, LOST], ids=["running", "lost"])
-def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set(
-    story, without_leased
-):
-    """Older schedulers refuse a record that has the field.
-
-    The restore of a lost cluster is stored in `record.reseed`, and that of a running one in
+def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state(story, without_leased):
+    """The restore of a lost cluster is stored in `record.reseed`, and that of a running one in
     `record.restore`.
     """
     with cluster_after(story) as cluster:
@@ -127,26 +117,6 @@ def test_the_option_to_drop_leased_keys_is_stored_in_scheduler_state_only_if_set
         cluster.play(
             "tick 1\n" + ("checked 60" if story == LOST else FINISH_RESTORE.split("report")[0])
         )
-    stored = encode(cluster.model.record)
-    record = decode(stored)
+    record = decode(encode(cluster.model.record))
     point = record.reseed.restore_point if record.reseed else record.restore.point
     assert point.without_leased == without_leased
-    assert (b"without_leased" in stored) == without_leased
-
-
-def test_the_option_to_drop_leased_keys_is_refused_if_the_scheduler_is_too_old(capsys):
-    """The stub scheduler describes its restore operation without the parameter `without_leased`."""
-    restore = {"name": "restore", "parameters": {"properties": {"over_living": {}}}}
-    responses = {
-        "/stats": {"role": "leader", "why": ""},
-        "/v1/operations": {"operations": [restore]},
-        "/v1/operations/restore/dry-run": {"refused": "", "lines": []},
-    }
-    app = Starlette(routes=[Route(path, Json(body)) for path, body in responses.items()])
-    with closing(HttpServer(app, "127.0.0.1", 0)) as server:
-        server.start()
-        words = ["restore", "-over-living", "-dry-run", f"-admin=127.0.0.1:{server.port}"]
-        with pytest.raises(Refused, match="too old for -without-leased"):
-            ctl.run([*words, "-without-leased"], {})
-        ctl.run(words, {})
-    assert "could not be compared: this scheduler is too old" in capsys.readouterr().out

@@ -4,7 +4,6 @@ import { h } from "./dom.js";
 import { compareLeases, leaseList } from "./leases.js";
 import { account, authorization, logIn, tokenField } from "./login.js";
 import { fixed, polled, request } from "./source.js";
-import { verdictOf } from "./verdict.js";
 import { capital, sentence } from "./words.js";
 
 const known = fixed("v1/operations");
@@ -79,7 +78,7 @@ export function remedy(finding, { status, acts }, redraw) {
 /** The commands that lead out of the current phase. */
 export function remedies({ status, acts }, redraw) {
   if (!acts) return null;
-  const stuck = !status.serving && verdictOf(status).state !== "healthy" && [...CHANGING, "reseeding"].includes(status.phase);
+  const stuck = !status.serving && status.verdict.state !== "healthy" && [...CHANGING, "reseeding"].includes(status.phase);
   const found = [
     status.phase === "paused" && button("resume", redraw),
     status.phase === "closed" && button("reopen", redraw),

@@ -15,7 +15,7 @@ import { active, follow, isStandby, own } from "./source.js";
 import { findings, identity, loss, masthead, state, tiles } from "./state.js";
 import { statechart } from "./statechart.js";
 import { timeline } from "./timeline.js";
-import { urgency, verdictOf } from "./verdict.js";
+import { urgency } from "./verdict.js";
 import { duration } from "./words.js";
 
 const SECTIONS = {
@@ -43,7 +43,7 @@ function draw() {
   const kind = stale ? "unknown" : urgency(status);
   document.documentElement.dataset.state = kind;
   document.documentElement.classList.toggle("no-green", stale || Boolean(status.data_loss));
-  document.title = `${status.cluster_name}: ${stale ? "no answer" : verdictOf(status).label}${status.data_loss ? ", possible data loss" : ""}`;
+  document.title = `${status.cluster_name}: ${stale ? "no answer" : status.verdict.label}${status.data_loss ? ", possible data loss" : ""}`;
   document.querySelector("link[rel=icon]").href = icon(kind);
   drawGraphs(view, draw);
 }

@@ -2,7 +2,7 @@
 import { ofMember } from "./actions.js";
 import { h } from "./dom.js";
 import { showLogs } from "./logs.js";
-import { styleOf, verdictOf } from "./verdict.js";
+import { styleOf } from "./verdict.js";
 import { bytes, since } from "./words.js";
 
 const COLUMNS = {
@@ -39,7 +39,7 @@ function row(member, view, redraw) {
 
 function health(member, { status }) {
   const mark = (kind, text) => h("span", { class: `mark ${kind}` }, text);
-  const { state } = verdictOf(status);
+  const { state } = status.verdict;
   if (status.role === "standby") return mark("unknown", "unknown");
   if (member.alarms.length) return state === "closed" ? mark("planned", "read-only") : mark("bad", member.alarms.join(", "));
   if (member.serving) return mark("good", "serving");
@@ -52,7 +52,7 @@ function whyNotServing(member, status) {
   if (finding) return finding.name.replace("out_of_reach", "unreachable").replaceAll("_", " ");
   if (member.renewal) return "restarting";
   if (member.step !== "voter") return member.step;
-  return verdictOf(status).state === "unknown" ? "unknown" : "not serving";
+  return status.verdict.state === "unknown" ? "unknown" : "not serving";
 }
 
 function database({ db_size: size, db_quota: quota }) {

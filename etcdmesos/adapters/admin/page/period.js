@@ -1,6 +1,5 @@
 // The period that the timeline and the graphs show.  Times are in milliseconds.
 import { h } from "./dom.js";
-import { verdictOf } from "./verdict.js";
 import { moment } from "./words.js";
 
 const [MINUTE, HOUR, DAY] = [60e3, 3600e3, 86400e3];
@@ -20,7 +19,7 @@ export function zoom(from, until) {
 export function period({ status, events, now }) {
   if (zoomed) return zoomed;
   if (chosen) return { name: chosen, from: now - RANGES[chosen], until: now };
-  const began = Date.parse(verdictOf(status).since || status.phase_since);
+  const began = Date.parse(status.verdict.since || status.phase_since);
   const name = Object.keys(RANGES).find((one) => RANGES[one] > 1.5 * (now - began)) ?? "30 d";
   // Leave out the time before the history starts.  Operators' commands are kept longer than other events.
   const oldest = events.find((event) => event.kind !== "order");

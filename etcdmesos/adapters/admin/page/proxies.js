@@ -10,7 +10,7 @@ const CERTIFICATES = {
 };
 
 export function proxies({ status }) {
-  if (!status.proxies?.length) return null;
+  if (!status.proxies.length) return null;
   const others = status.proxies.slice(SHOWN);
   return [
     h("h2", {}, "Proxies ", h("small", {}, `${status.proxies.length} in the last minute`)),

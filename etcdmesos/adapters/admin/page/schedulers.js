@@ -3,7 +3,7 @@ import { h } from "./dom.js";
 import { sentence } from "./words.js";
 
 export function schedulers({ status }) {
-  if (!status.schedulers?.length) return null;
+  if (!status.schedulers.length) return null;
   return [
     h("h2", {}, "Schedulers"),
     status.schedulers.map(({ host, admin, version, active, differences }) => h("div", {},

@@ -1,5 +1,12 @@
 // Turns events into the spans that the timeline draws.  Each has `from` and `until` in milliseconds.
-import { stateOfPhase, verdictOf } from "./verdict.js";
+
+/** Old history has only the phase, and whether the cluster was serving. */
+function stateOfPhase(phase, serving) {
+  if (phase === "closed") return "closed";
+  if (serving === undefined) return "unknown";
+  if (serving) return phase === "healthy" ? "healthy" : "at_risk";
+  return { bootstrapping: "starting", recovering: "unknown" }[phase] ?? "down";
+}
 
 /** The verdict's `state` over time. */
 export function availability({ status, events, now }) {
@@ -12,7 +19,6 @@ export function availability({ status, events, now }) {
     if (last) last.until = last.state === state ? now : from;
     if (last?.state !== state) spans.push({ from, until: now, state });
   };
-  // The history of older versions has only phases and quorum losses.
   let [legacy, phase] = [true, null];
   for (const { kind, time, about } of events) {
     if (kind === "availability") {
@@ -24,7 +30,7 @@ export function availability({ status, events, now }) {
     }
   }
   // A scheduler that has just started has not recorded a verdict yet.
-  const { state, since } = verdictOf(status);
+  const { state, since } = status.verdict;
   const unrecorded = state === "unknown" && spans.at(-1)?.from < Date.parse(status.phase_since);
   if (!spans.length || unrecorded) begin(since || status.phase_since, state);
   return spans;
@@ -42,7 +48,7 @@ export function leaders({ events, now }) {
   };
   for (const { kind, time, about } of events) {
     if (kind === "leader") leader = about.member;
-    // Older versions do not record that the leader is gone.
+    // Old history does not record that the leader is gone.
     else if (about.serving === false && ["reseeding", "lost"].includes(about.phase)) leader = "";
     const leads = kind === "leader" || (about.quorum ?? about.serving);
     if (leads !== undefined) change(Date.parse(time), leads ? leader : "");

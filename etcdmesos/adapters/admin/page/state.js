@@ -1,7 +1,7 @@
 // The top and the bottom of the page: the verdict, what needs attention, and the key figures.
 import { acknowledge, remedies, remedy } from "./actions.js";
 import { h } from "./dom.js";
-import { urgency, verdictOf } from "./verdict.js";
+import { urgency } from "./verdict.js";
 import { capital, counted, duration, moment, sentence, since } from "./words.js";
 
 export function masthead({ status }) {
@@ -24,7 +24,7 @@ const SIGNS = { good: "✓", warning: "!", bad: "✕", planned: "●", unknown: 
 
 export function state(view, redraw) {
   const { status, now } = view;
-  const verdict = verdictOf(status);
+  const { verdict } = status;
   return [
     h("p", { class: "verdict" }, h("span", { "aria-hidden": "true" }, SIGNS[urgency(status)]), " ", capital(verdict.label)),
     h("div", { class: "headline" },
@@ -76,7 +76,7 @@ export function tiles({ status, now }) {
   if (status.role === "standby") return null;
   const all = {
     "Members serving": servingTile(status),
-    Leader: [status.leader || (verdictOf(status).state === "down" ? "None" : "Unknown"), `Revision ${status.highest_revision}`],
+    Leader: [status.leader || (status.verdict.state === "down" ? "None" : "Unknown"), `Revision ${status.highest_revision}`],
     "Newest backup": backupTile(status, now),
     "Restorable up to": windowTile(status, now),
     Security: securityTile(status),
@@ -89,7 +89,7 @@ function servingTile(status) {
   const { members, cluster_size, failure_tolerance: spare } = status;
   const count = members.filter((member) => member.serving).length;
   const tolerance = spare ? `Tolerates ${counted(spare, "failure")}` : "Tolerates no failure";
-  if (verdictOf(status).state === "unknown") return ["Unknown", `Cluster size is ${cluster_size}`];
+  if (status.verdict.state === "unknown") return ["Unknown", `Cluster size is ${cluster_size}`];
   return [`${count} of ${Math.max(count, cluster_size)}`, status.serving ? tolerance : `Cluster size is ${cluster_size}`];
 }
 
