@@ -1,7 +1,7 @@
 """Controllers as explicit state machines: a chart, a step function, and an event loop.
 
 This package does not depend on etcd or Mesos.  docs/library/statemachine.md has a small example.
-Each name is imported when it is first used, so only `faulty_world` needs hypothesis.
+Each name is imported when it is first used.
 """
 
 lazy from etcdmesos.errors import BadChart, EtcdMesosError, IllegalEvent, InvariantBroken

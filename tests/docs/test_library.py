@@ -35,7 +35,7 @@ def test_the_short_imports_load_only_what_is_used():
 import sys
 import etcdmesos.statemachine
 print(*(name for name in sys.modules if name.startswith("etcdmesos") and "version" not in name))
-from etcdmesos.statemachine import Controller, explore
+from etcdmesos.statemachine import *
 print(*{"hypothesis", "etcdmesos.cluster"} & sys.modules.keys())
 """
     output = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)

@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 FOLDER = "packaging/statemachine"
 MAIN = tomllib.loads((ROOT / "pyproject.toml").read_text())
 LIBRARY = tomllib.loads((ROOT / FOLDER / "pyproject.toml").read_text())
-NEED_HYPOTHESIS = {"etcdmesos.statemachine.testing"}
+NEED_HYPOTHESIS = {"etcdmesos.statemachine.hypothesis_world"}
 
 CHART = """
 name: lamp
@@ -29,7 +29,7 @@ transitions:
   - {trigger: pressed, source: lit, dest: dark, why: the user leaves}
 """
 CONTROLLER = f"""
-from etcdmesos.statemachine import Controller, Durable, Event, parse
+from etcdmesos.statemachine import *
 
 class Pressed(Event): ...
 

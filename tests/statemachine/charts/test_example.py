@@ -12,8 +12,9 @@ from hypothesis.stateful import run_state_machine_as_test
 from hypothesis.strategies import just
 
 from etcdmesos.errors import BadChart
+from etcdmesos.statemachine.checks import Broken
 from etcdmesos.statemachine.step import Step
-from etcdmesos.statemachine.testing import Broken, faulty_world
+from etcdmesos.statemachine.testing import faulty_world
 from tests.support import pages
 from tests.support.waiting import until
 

@@ -3,11 +3,12 @@
 import pytest
 from hypothesis.stateful import run_state_machine_as_test
 
+from etcdmesos.statemachine.checks import Broken
 from etcdmesos.statemachine.controller import Controller
 from etcdmesos.statemachine.definition import parse
 from etcdmesos.statemachine.environment import Environment, happens
 from etcdmesos.statemachine.step import Command, Exit
-from etcdmesos.statemachine.testing import Broken, faulty_world
+from etcdmesos.statemachine.testing import faulty_world
 from tests.statemachine.testers import bell
 from tests.statemachine.testers.bell import Visitor
 from tests.support import pages
