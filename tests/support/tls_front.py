@@ -16,12 +16,12 @@ from attrs import frozen
 
 from etcdmesos.adapters.certificates.authority import (
     Authority,
-    new_authority,
     new_key,
     private_pem,
     public_pem,
 )
 from etcdmesos.certificates.contents import DAY, scheduler_contents
+from tests.support.authorities import Ca
 
 HOST = "127.0.0.1"
 
@@ -86,9 +86,10 @@ def tls_front(
     """
     paths = [str(folder / f"front-{name}") for name in ("ca.crt", "ca.key", "own.crt", "own.key")]
     now = time.time()
-    ca, key = new_authority(now - DAY, now + DAY), new_key()
-    Path(paths[0]).write_bytes(ca.certificate)
-    Path(paths[1]).write_bytes(ca.key)
+    # Like one from a plain `openssl req -x509`, this CA does not state its key usage.
+    ca, key = Ca("front"), new_key()
+    Path(paths[0]).write_bytes(ca.certificate(now + DAY))
+    Path(paths[1]).write_bytes(private_pem(ca.key))
     contents = scheduler_contents(hosts=places, now=now, lifetime=DAY)
     Path(paths[2]).write_bytes(Authority.read(*paths[:2]).sign(public_pem(key), contents))
     Path(paths[3]).write_bytes(private_pem(key))

@@ -90,6 +90,8 @@ class Identity:
 def system_tls_context() -> ssl.SSLContext:
     """Return a client context that trusts the system's CAs and has no certificate."""
     context = ssl.create_default_context()
+    # The strict checks reject a CA from a plain `openssl req -x509`, which curl and Go accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     _add_mesos_ciphers(context)
     return context
 

@@ -21,6 +21,7 @@ from etcdmesos.adapters.http.client import (
 from tests.adapters.etcd.peers import answering, peer
 from tests.support.free_ports import free_port
 from tests.support.name_servers import name_servers
+from tests.support.tls_front import tls_front
 from tests.support.waiting import until
 
 LONG_LIMITS = Limits(total=60.0)
@@ -70,6 +71,18 @@ def test_the_total_timeout_ends_a_trickling_response(scheme, prefix, message, mo
     with peer(with_tls(serve) if scheme == "https" else serve) as url:
         with pytest.raises(RequestFailed, match=f"^{message} within 0.3 s$"):
             get_body(url.replace("http", scheme), limits=Limits(total=0.3))
+
+
+def test_an_ordinary_private_ca_is_trusted_once_it_is_named(tmp_path, monkeypatch):
+    """The front's CA does not state its key usage.  Backup targets use the same client."""
+    with (
+        peer(answering(HEAD + b"hello")) as url,
+        tls_front(url.removeprefix("http://"), tmp_path, client_cert_optional=True) as front,
+    ):
+        with pytest.raises(RequestFailed, match="is not trusted"):
+            get_body(f"https://{front.address}")
+        monkeypatch.setenv("SSL_CERT_FILE", front.ca_file)
+        assert get_body(f"https://{front.address}") == b"hello"
 
 
 def test_the_address_that_last_worked_is_tried_first(monkeypatch):
