@@ -9,14 +9,13 @@ from pathlib import Path
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.flags import ENVIRONMENT_PREFIX, Flag
-from etcdmesos.untrusted_text import decode_text_file
 
 from . import flat_yaml
 from .flag_names import ALL_FLAG_NAMES
 from .flags import CONFIG
 from .settings import Setting
 
-MAX_BYTES = 256 * 1024
+MAX_CHARACTERS = 256 * 1024
 _SAFE_TO_SHOW = re.compile(r"(?!.*\d.*\d.*\d)[\w. -]{1,50}")
 """Matches a key that may be quoted in an error, because it does not look like a token or a URL."""
 
@@ -59,17 +58,16 @@ def _parse(flags: Iterable[Flag], text: str, path: str) -> dict[str, Setting]:
 
 def _read_text(path: str) -> str:
     try:
-        with open(path, "rb") as file:
-            content = file.read(MAX_BYTES + 1)
-        if len(content) > MAX_BYTES:
-            raise BadUsage(
-                f"-config={path}: is larger than {MAX_BYTES // 1024} KiB: check the path"
-            )
-        return decode_text_file(content)
+        with open(path, encoding="utf-8-sig") as file:
+            text = file.read(MAX_CHARACTERS + 1)
     except OSError as error:
         raise BadUsage(f"-config={path}: {error.strerror}") from None
     except ValueError:
         raise BadUsage(f"-config={path}: is not UTF-8 text: save it as UTF-8") from None
+    if len(text) > MAX_CHARACTERS:
+        limit = MAX_CHARACTERS // 1024
+        raise BadUsage(f"-config={path}: is larger than {limit} KiB: check the path")
+    return text
 
 
 def _flag_for_key(key: flat_yaml.Scalar, by_key: Mapping[str, Flag]) -> Flag:

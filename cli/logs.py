@@ -26,9 +26,7 @@ RESET_COLOUR = "\x1b[0m"
 
 def print_line(line: str, colour: str = "") -> None:
     """Print one line to stdout and flush it.  Pass `colour` only if the terminal supports it."""
-    # An older terminal may not support Unicode.
-    encoding = sys.stdout.encoding or "utf-8"
-    text = printable(line).encode(encoding, "replace").decode(encoding)
+    text = printable(line)
     print(f"{colour}{text}{RESET_COLOUR}" if colour and text else text, flush=True)
 
 

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
-from etcdmesos.untrusted_text import decode_text_file
 
 log = get_logger(__name__)
 
@@ -22,13 +21,15 @@ def read_secret(flag: str, path: str, advice: str = "") -> str:
     would silently turn authentication off.
     """
     try:
-        text = decode_text_file(Path(path).read_bytes()).strip()
+        text = Path(path).read_text(encoding="utf-8-sig").strip()
     except FileNotFoundError as error:
         raise BadUsage(f"-{flag}={path}: {error.strerror}; {advice}".rstrip("; ")) from None
     except OSError as error:
         raise BadUsage(f"-{flag}={path}: {error.strerror}") from None
     except ValueError:
         raise BadUsage(f"-{flag}={path}: is not UTF-8 text: save it as UTF-8") from None
+    if "\0" in text:
+        raise BadUsage(f"-{flag}={path}: has NUL characters, as UTF-16 does: save it as UTF-8")
     if not text:
         raise BadUsage(f"-{flag}={path}: is empty")
     if "\n" not in text:

@@ -13,7 +13,6 @@ from collections.abc import Iterable
 from attrs import evolve, field, frozen
 
 from etcdmesos.errors import BadUsage
-from etcdmesos.untrusted_text import decode_text_file
 
 DAY = 24 * 3600.0
 CLOCK_SKEW_SECONDS = 2 * 3600.0
@@ -217,12 +216,8 @@ def etcd_can_read_pem(content: bytes, *, authorities: bool = False) -> bool:
 
 def _pem_blocks(content: bytes) -> list[tuple[str, str]]:
     """Return the label and the base64 body of each PEM block in `content`."""
-    try:
-        text = decode_text_file(content)
-    except ValueError:
-        # The blocks are ASCII, but the notes around them may be in any encoding.
-        text = content.decode("latin-1")
-    return _PEM_BLOCK.findall(text)
+    # The blocks are ASCII, but the notes around them may be in any code page.
+    return _PEM_BLOCK.findall(content.decode("ascii", "replace"))
 
 
 def _content_hint(content: bytes) -> str:
@@ -231,7 +226,7 @@ def _content_hint(content: bytes) -> str:
         return f" (found: {labels.lower()})"
     if content.startswith(_ASN1_SEQUENCE):
         return ", only binary data (DER or PKCS #12): convert it with openssl"
-    return ""
+    return ", only UTF-16 or binary data: save it as UTF-8" if b"\0" in content else ""
 
 
 def _encode_pem(label: str, body: bytes) -> bytes:

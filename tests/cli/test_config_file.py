@@ -41,12 +41,11 @@ def parse(file):
     [
         SAMPLE,
         SAMPLE.replace("\n", "\r\n").encode("utf-8-sig"),
-        SAMPLE.replace("\n", "\r\n").encode("utf-16"),
         SAMPLE.replace(": ", ":\t").replace("  ", "\t").replace("\n", "\t\n"),
         SAMPLE.replace(" ", "\xa0"),
         f"---\n{SAMPLE}---\n",
     ],
-    ids=["plain", "bom", "utf-16", "tabs", "no-break spaces", "markers"],
+    ids=["plain", "bom", "tabs", "no-break spaces", "markers"],
 )
 def test_a_config_file_gives_the_same_settings_whatever_editor_saved_it(parse, content):
     """SAMPLE is a file with these five settings, comments and a non-ASCII character."""
@@ -57,6 +56,13 @@ def test_a_config_file_gives_the_same_settings_whatever_editor_saved_it(parse, c
         etcd_option=("log-level=warn", "max-txn-ops=256"),
         constraints=("@zone:GROUP_BY:3",),
     )
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32", "cp1252"])
+def test_a_config_file_in_another_encoding_is_refused_with_the_cause(parse, file, encoding):
+    with pytest.raises(BadUsage) as refused:
+        parse(SAMPLE.encode(encoding))
+    assert str(refused.value) == f"-config={file}: is not UTF-8 text: save it as UTF-8"
 
 
 @pytest.mark.parametrize("text", ["no", "010", "1e3", "12:30", "1.10", "2026-12-28", "True"])

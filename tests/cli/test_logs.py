@@ -1,6 +1,5 @@
 """What a daemon's log looks like."""
 
-import io
 import json
 import re
 import subprocess
@@ -10,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.adapters.admin.step_log import MINOR_REASON_SECONDS, WaitLogLimiter
-from etcdmesos.cli.logs import print_line
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.loggers import get_logger
 from tests.cli.logging_program import LOGGING_PROGRAM
@@ -106,14 +104,6 @@ def test_a_wait_reason_is_logged_once_and_then_rate_limited() -> None:
     assert waits.should_log([offers], 700.0)
     assert not waits.should_log([offers, starting], 701.0)
     assert waits.should_log([offers, starting], 701.0 + MINOR_REASON_SECONDS)
-
-
-def test_characters_that_the_terminal_cannot_encode_are_replaced(monkeypatch):
-    """This happens if the locale is not UTF-8."""
-    terminal = io.TextIOWrapper(io.BytesIO(), encoding="latin-1")
-    monkeypatch.setattr(sys, "stdout", terminal)
-    print_line("Zürich … 東京")
-    assert terminal.buffer.getvalue().decode("latin-1") == "Zürich ? ??\n"
 
 
 def test_the_log_file_is_reopened_after_logrotate_moves_it(tmp_path: Path) -> None:

@@ -53,7 +53,6 @@ def indented(saved: bytes) -> bytes:
 
 SAVED_FORMS = {
     "with a byte-order mark": lambda saved: b"\xef\xbb\xbf" + saved,
-    "by PowerShell's >": lambda saved: saved.decode().replace("\n", "\r\n").encode("utf-16"),
     "with CR LF": lambda saved: saved.replace(b"\n", b"\r\n"),
     "with a note above": lambda saved: NOTE.encode() + saved,
     "with a note of another code page": lambda saved: NOTE.encode("latin-1") + saved,
@@ -65,7 +64,7 @@ SAVED_FORMS = {
 
 @pytest.mark.parametrize("form_name", SAVED_FORMS)
 def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
-    """SAVED_FORMS changes a PEM file as a tool might: UTF-16, CR LF, added notes and so on.
+    """SAVED_FORMS changes a PEM file as a tool might: CR LF, added notes and so on.
 
     Members get only the CA's certificate, without the rest of the file.
     """
@@ -78,7 +77,7 @@ def test_ca_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_nam
 
 @pytest.mark.parametrize("form_name", SAVED_FORMS)
 def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, form_name) -> None:
-    """SAVED_FORMS changes a PEM file as a tool might: UTF-16, CR LF, added notes and so on.
+    """SAVED_FORMS changes a PEM file as a tool might: CR LF, added notes and so on.
 
     The flags -mesos-ca-file, -zk-cert-file and similar ones name such files.
     """
@@ -88,6 +87,12 @@ def test_client_tls_files_are_read_whatever_tool_or_editor_saved_them(tmp_path, 
     identity = identity_from_files(*files)()
     assert identity.authorities == identity.certificate == CA.certificate
     assert len(identity.context.get_ca_certs()) == 1
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+def test_a_certificate_in_utf_16_is_refused_with_the_cause(tmp_path, encoding) -> None:
+    with pytest.raises(BadUsage, match=r"ca\.crt: .* UTF-16 .*: save it as UTF-8$"):
+        setup_with_ca(tmp_path, CA.certificate.decode().encode(encoding), CA.key)
 
 
 @pytest.mark.parametrize(

@@ -475,9 +475,6 @@ def test_the_mesos_secret_is_read_from_a_file_without_the_final_newline(tmp_path
     "saved",
     [
         b"\xef\xbb\xbfroot:h\xc3\xbcsh",
-        "root:h\u00fcsh\r\n".encode("utf-16"),
-        b"\xfe\xff" + "root:h\u00fcsh\n".encode("utf-16-be"),
-        "root:h\u00fcsh".encode("utf-32"),
         "root:h\u00fcsh\r\n\r\n".encode(),
         "\n root:h\u00fcsh \t\n \n".encode(),
     ],
@@ -491,7 +488,12 @@ def test_a_secret_is_the_same_whatever_editor_saved_it(saved: bytes, tmp_path: P
 
 
 @pytest.mark.parametrize(
-    "content", [None, b"\xff\xfe\xff", "hush".encode("utf-16-le"), "h\u00fcsh".encode("cp1252")]
+    "content",
+    [
+        None,
+        *("h\u00fcsh".encode(name) for name in ("utf-16", "cp1252")),
+        "hush".encode("utf-16-le"),
+    ],
 )
 def test_a_missing_or_undecodable_secret_file_is_refused_by_name(
     content: bytes | None, tmp_path: Path
