@@ -14,6 +14,7 @@ from typing import Any, Self
 from etcdmesos.errors import BadUsage, DaemonFailed
 from etcdmesos.statemachine.runtime import LONGEST_WAIT, Runtime
 from etcdmesos.statemachine.step import Event, Exit
+from etcdmesos.statemachine.waiting import use_monotonic_waits
 
 
 class Daemon(ABC):
@@ -104,6 +105,7 @@ class Daemon(ABC):
         """Mark the daemon as started.  Raise if it already was, because it can run only once."""
         if not self._start_once.acquire(blocking=False):
             raise RuntimeError(f"this {type(self).__name__} was already started: create a new one")
+        use_monotonic_waits()
 
     def _run(self) -> None:
         """Start the daemon, run it until it exits, and store its message or error for `wait`."""

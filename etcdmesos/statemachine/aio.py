@@ -68,10 +68,10 @@ class AsyncRuntime[M, R](BaseRuntime[M, R]):
         wake_at = self._loop.wake_at
         with suppress(TimeoutError):
             async with asyncio.timeout(None if wake_at is None else wake_at - self._clock()):
-                while self._events.empty():
+                while not self._events:
                     posted.clear()
                     await posted.wait()
-        return TimerFired() if self._events.empty() else self._events.get()
+        return self._events.popleft() if self._events else TimerFired()
 
     async def _process_event(self, event: Event) -> None:
         """Run the controller on `event`, and execute the store calls and commands that result."""
@@ -84,7 +84,6 @@ class AsyncRuntime[M, R](BaseRuntime[M, R]):
                     response = await _in_thread(self._execute, request)
                 else:
                     response = self._execute(request)
-        self._event_started_at = None
 
 
 async def _in_thread[A](function: Callable[..., A], *arguments: Any) -> A:

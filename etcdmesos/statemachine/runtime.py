@@ -5,8 +5,8 @@ this thread, in the order in which the events arrived.  The rules are in `loop.p
 """
 
 import math
-import queue
 import time
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from inspect import iscoroutinefunction
@@ -35,6 +35,7 @@ from etcdmesos.statemachine.step import (
     Step,
     TimerFired,
 )
+from etcdmesos.statemachine.waiting import Doorbell
 
 log = get_logger(__name__)
 
@@ -77,11 +78,14 @@ class BaseRuntime[M, R]:
         self._store = store
         self._clock = clock
         self._on_step = on_step
-        self._events: queue.SimpleQueue[Event | None] = queue.SimpleQueue()
+        self._events = deque[Event | None]()
+        self._posted = Doorbell()
         self._ports = Ports()
         self._ports_closed = False
         self._exit_status: int | None = None
-        self._event_started_at: float | None = None
+        self._event_started_at = 0.0
+        self._looked_at: float | None = None
+        """When the loop last looked for an event, or None before it runs."""
         self._warned: set[str] = set()
         self._logged_save_error = ""
         """Why the last save failed, or "" if it succeeded."""
@@ -93,12 +97,6 @@ class BaseRuntime[M, R]:
         Its record is saved, unless `save_at` is set, which means that a failed save awaits a retry.
         """
         return self._loop.model
-
-    @property
-    def busy_seconds(self) -> float:
-        """Return the time spent on the current event, or 0 if idle.  Any thread may read it."""
-        started_at = self._event_started_at
-        return 0.0 if started_at is None else self._clock() - started_at
 
     def post(self, event: Event) -> None:
         """Queue `event`.  Callable from any thread; never blocks."""
@@ -113,7 +111,8 @@ class BaseRuntime[M, R]:
 
     def _put(self, event: Event | None) -> None:
         """Queue an event, or None to make `run` return."""
-        self._events.put(event)
+        self._events.append(event)
+        self._posted.ring()
 
     def _start_turn(self, event: Event) -> Turn[R]:
         """Start to process `event`, and return a generator of the I/O that this requires."""
@@ -179,7 +178,7 @@ class BaseRuntime[M, R]:
     def _after_step(self, event: Event, before: M, step: Step[M, R]) -> None:
         """Log save errors and busy loops, and call the program's `on_step`."""
         self._log_save(self._loop.store.last_error)
-        if mistake := describe_busy_loop(event, before, step, self._event_started_at or 0.0):
+        if mistake := describe_busy_loop(event, before, step, self._event_started_at):
             self._warn_once(mistake)
         if self._on_step is None:
             return
@@ -191,6 +190,14 @@ class BaseRuntime[M, R]:
 
 class Runtime[M, R](BaseRuntime[M, R]):
     """Drives one core on the calling thread, until it sends Exit."""
+
+    @property
+    def stalled_seconds(self) -> float:
+        """Return the time since the loop last looked for an event.  Any thread may read it.
+
+        An idle loop looks every second, so more means that it is stuck or has stopped.
+        """
+        return 0.0 if self._looked_at is None else self._clock() - self._looked_at
 
     def attach(self, port: CommandPort[Command]) -> None:
         """Route commands to `port`.  Raises ValueError if another port handles one of them."""
@@ -224,32 +231,22 @@ class Runtime[M, R](BaseRuntime[M, R]):
 
     def _next_event(self) -> Event | None:
         """Wait for the next event.  Return TimerFired if the timer expires, or None to stop."""
-        if self._loop.urgent_events:
-            return self._loop.urgent_events.popleft()
-        # After it has returned an event, CPython's SimpleQueue wakes its next reader once for
-        # nothing.  If the timeout has passed by then, it waits without one, and the timer never
-        # fires.  A read that does not wait uses up that wake-up.  queue.Queue has no such bug, but
-        # signal handlers cannot use it.
-        with suppress(queue.Empty):
-            return self._events.get_nowait()
         wake_at = math.inf if self._loop.wake_at is None else self._loop.wake_at
         while True:
-            remaining = max(0.0, wake_at - self._clock())
-            try:
-                return self._events.get(timeout=min(remaining, LONGEST_WAIT))
-            except queue.Empty:
-                if remaining <= LONGEST_WAIT:
-                    return TimerFired()
+            self._looked_at = now = self._clock()
+            if events := self._loop.urgent_events or self._events:
+                return events.popleft()
+            remaining = max(0.0, wake_at - now)
+            if not self._posted.wait(min(remaining, LONGEST_WAIT)) and remaining <= LONGEST_WAIT:
+                return TimerFired()
 
     def _process_event(self, event: Event) -> None:
         """Run the controller on `event`, and execute the store calls and commands that result."""
         io_requests = self._start_turn(event)
-        try:
+        with suppress(StopIteration):
             request = next(io_requests)
             while True:
                 request = io_requests.send(self._execute(request))
-        except StopIteration:
-            self._event_started_at = None
 
 
 def _result_or_error[A](call_store: Callable[[], A]) -> A | StoreError:

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 
 from etcdmesos.errors import EtcdMesosError, Starved
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, CommandUnknown, Event
 
@@ -218,7 +219,7 @@ class OrderedWorker:
     def join(self, seconds: float) -> None:
         """Wait at most `seconds` for the thread to exit.  A job that calls this does not wait."""
         if self._thread is not threading.current_thread():
-            self._thread.join(seconds)
+            waiting.join(self._thread, seconds)
 
     def _run(self) -> None:
         """Run the queued jobs until `close` queues None."""
@@ -301,4 +302,4 @@ class _ThreadPerJobWorker:
     def join(self, seconds: float, /) -> None:
         deadline = time.monotonic() + seconds
         for thread in self._threads:
-            thread.join(max(0.0, deadline - time.monotonic()))
+            waiting.join(thread, max(0.0, deadline - time.monotonic()))

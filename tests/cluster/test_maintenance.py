@@ -1,9 +1,10 @@
 """Maintenance, and the clock of the scheduler's machine."""
 
+import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.state.events import MaintenanceRead
-from etcdmesos.cluster.state.record import FormerMemberVolume
+from etcdmesos.cluster.state.record import FormerMemberVolume, Leftover, Pause
 from etcdmesos.mesos.offers import MachineWindow, Unavailability
 from tests.cluster.stage import Stage
 
@@ -56,3 +57,28 @@ def test_a_clock_jump_does_not_shorten_the_retention_of_a_volume() -> None:
         NOON + 186_400,
         0.0,
     ]
+
+
+@pytest.mark.parametrize("jump", [-100_000, 100_000])
+def test_a_clock_jump_changes_neither_a_pause_nor_the_retention_of_a_former_member(jump) -> None:
+    stage = Stage()
+    stage.play(f"given healthy wall_clock={NOON}")
+    record = stage.model.record
+    leftover = Leftover(
+        member=evolve(record.members[0], name="etcd-9"),
+        cluster_id="former",
+        generation=0,
+        shared_revision=0,
+        since=NOON,
+        keep_until=NOON + 86400,
+    )
+    pause = Pause(since=NOON, until=NOON + 600)
+    stage.model = evolve(stage.model, record=evolve(record, leftovers=(leftover,), pause=pause))
+
+    def seconds_left():
+        record, unix_now = stage.model.record, stage.model.unix_time(stage.now)
+        return record.pause.until - unix_now, record.leftovers[0].keep_until - unix_now
+
+    before = seconds_left()
+    stage.feed(MaintenanceRead(machines=(), wall_clock=NOON + jump))
+    assert seconds_left() == before

@@ -1,13 +1,17 @@
 """Tests that do not change the cluster, and can therefore share one."""
 
 import signal
+import time
 
 import pytest
 
 from tests.end_to_end.clusters import running_cluster
 from tests.end_to_end.dashboards import ELEMENT_SHOWS
+from tests.end_to_end.proxies import running_proxy
 from tests.end_to_end.reseeds import suspended
-from tests.end_to_end.stand import THREE_ZONES
+from tests.end_to_end.schedulers import VERSION
+from tests.end_to_end.stand import THREE_ZONES, executor_process
+from tests.support import wall_clock_waits
 from tests.support.browser import browser, needs_browser
 from tests.support.real_mesos import needed
 
@@ -40,6 +44,18 @@ def test_sigusr1_dumps_the_stacks_without_stopping_the_scheduler(cluster):
         cluster.scheduler.daemon.wait_for_part("(most recent call first)")
         cluster.scheduler.daemon.wait_for_part("runtime.py")
     assert cluster.wait_until_healthy()["role"] == "leader"
+
+
+@wall_clock_waits.needed
+def test_no_daemon_waits_for_a_deadline_on_the_wall_clock(cluster):
+    """Such a wait would freeze if the clock is set back, and end early if it is set forward."""
+    with running_proxy(cluster.stand.master, VERSION, "-cluster-name=mycluster") as proxy:
+        proxy.put("key", "value")
+        executor = executor_process(cluster.stand.folder, "etcd-1")
+        pids = (cluster.scheduler.daemon.process.pid, proxy.daemon.process.pid, executor)
+        for _ in range(300):
+            assert [wall_clock_waits.wall_clock_waiters(pid) for pid in pids] == [set()] * 3
+            time.sleep(0.01)
 
 
 @needs_browser

@@ -79,7 +79,7 @@ def scheduler(
         tokens,
         events,
         tuple(controller.chart.definition.states),
-        busy_seconds=lambda: runtime.busy_seconds,
+        stalled_seconds=lambda: runtime.stalled_seconds,
     )
     server = HttpServer(app, "127.0.0.1", 0)
     server.start()

@@ -21,6 +21,7 @@ from etcdmesos.adapters.admin.event_log import Entry, EventLog
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.errors import StoreUnavailable
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 
 log = get_logger(__name__)
 
@@ -252,7 +253,7 @@ class EventKeeper:
         """Write the unsaved events, and stop.  Waits at most 2 s."""
         self._closed.set()
         if self._thread is not None:
-            self._thread.join(_CLOSE_SECONDS)
+            waiting.join(self._thread, _CLOSE_SECONDS)
 
     def delete_history(self) -> None:
         """Delete the stored history.  Call this after `close`, once the cluster is removed."""

@@ -58,7 +58,7 @@ class LeasedKeys:
     open_snapshots: Callable[[], Snapshots]
     user: EtcdUser | None
     identity: IdentityProvider | None
-    _comparison_lock: threading.Lock = Factory(threading.Lock)
+    _comparison_lock: threading.Semaphore = Factory(threading.Semaphore)
 
     def preview_restore(
         self, model: Model, now: float, restore: Mapping[str, Any]

@@ -23,6 +23,7 @@ from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.errors import BadUsage, StoreUnavailable
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 from etcdmesos.units import iso
 
 log = get_logger(__name__)
@@ -267,7 +268,7 @@ class LoadMonitor:
         """Stop, and save the measurements.  Takes at most 2 s."""
         self._closed.set()
         if self._thread is not None:
-            self._thread.join(_CLOSE_SECONDS)
+            waiting.join(self._thread, _CLOSE_SECONDS)
 
     def to_json(self) -> dict[str, Any]:
         """Return the body of GET /v1/measurements."""

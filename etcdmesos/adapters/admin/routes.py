@@ -152,7 +152,7 @@ class LeaderRelay:
         """`snapshot` returns this scheduler's model.  With `tls_identity`, requests use HTTPS."""
         self._snapshot = snapshot
         self._tls_identity = tls_identity
-        self._lock = threading.Lock()
+        self._lock = threading.Semaphore()
         # (Time of the request, HTTP status, body) by URL.
         self._cache: dict[str, tuple[float, int, bytes]] = {}
 
@@ -207,7 +207,7 @@ def admin_app(
     events: EventLog,
     phases: Sequence[str],
     tls_identity: IdentityProvider | None = None,
-    busy_seconds: Callable[[], float] = lambda: 0.0,
+    stalled_seconds: Callable[[], float] = lambda: 0.0,
     logs: MemberLogs | None = None,
     measured: Callable[[], dict[str, Any]] = lambda: {"measurements": []},
     leased: LeasedKeys | None = None,
@@ -216,7 +216,7 @@ def admin_app(
 
     POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
     `phases` lists all phases of a cluster.  With `tls_identity`, schedulers use HTTPS.
-    `busy_seconds` is how long the scheduler has been handling the current event.  Without `logs`,
+    `stalled_seconds` is how long the scheduler's loop has not looked for events.  Without `logs`,
     members' logs are not served.  `measured` returns the body of GET /v1/measurements.  Without
     `leased`, leased keys are not compared.
     """
@@ -236,7 +236,7 @@ def admin_app(
         return Text(line + "\n", status_code=200 if healthy else 500)
 
     async def livez(_: Request) -> Response:  # async: it must not wait for a free worker thread
-        if (seconds := busy_seconds()) < STUCK_SECONDS:
+        if (seconds := stalled_seconds()) < STUCK_SECONDS:
             return Text("the scheduler is alive\n")
         stuck = f"the scheduler has been stuck for {seconds:.0f} s"
         return Text(f"{stuck}: restart it; the members keep serving\n", status_code=503)

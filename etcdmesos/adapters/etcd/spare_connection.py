@@ -35,7 +35,7 @@ class SpareConnection:
     """One member's spare connection.  One thread at a time may probe, and any may use `route`."""
 
     def __init__(self) -> None:
-        self._in_use = threading.Lock()
+        self._in_use = threading.Semaphore()
         self._opened = ExitStack()
         self._socket: socket.socket | None = None
         self.exhausted_files: OpenFiles | None = None

@@ -24,6 +24,7 @@ from etcdmesos.adapters.http.server_tls import ProtocolSniffer, TlsProtocol
 from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import replace_surrogates
+from etcdmesos.statemachine import waiting
 from etcdmesos.untrusted_text import printable
 from etcdmesos.uvicorn_end import abort_connections, stop_accepting
 
@@ -110,7 +111,7 @@ class HttpServer:
         if self._listener is None or self._server is None:
             return
         self._server.should_exit = True
-        self._thread.join(_CLOSE_SECONDS)
+        waiting.join(self._thread, _CLOSE_SECONDS)
         if self._thread.is_alive():
             log.error("an HTTP handler did not finish", extra={"port": self._port})
         self._listener.close()

@@ -33,6 +33,7 @@ from etcdmesos.adapters.mesos.stream import (
 )
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 
 logger = get_logger(__name__)
 
@@ -168,7 +169,7 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
     def join(self, seconds: float = 2.0) -> None:
         """Wait for the thread to end, at most `seconds`."""
         if self._io_thread is not None:
-            self._io_thread.join(seconds)
+            waiting.join(self._io_thread, seconds)
 
     def _shutdown(self) -> None:
         """Do nothing.  pymesos would send TEARDOWN here."""

@@ -44,6 +44,7 @@ from etcdmesos.executor import events as e
 from etcdmesos.executor.commands import SendMessage, SendUpdate, Subscribe
 from etcdmesos.executor.model import Update
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
@@ -238,7 +239,7 @@ class AgentSubscription(MesosExecutorDriver):  # type: ignore[misc]
     def join(self, seconds: float = CLOSE_TIMEOUT) -> None:
         """Wait for the thread to end, at most `seconds`."""
         if self._io_thread is not None:
-            self._io_thread.join(seconds)
+            waiting.join(self._io_thread, seconds)
 
     def change_master(self, master: str) -> None:
         """Do nothing, because an executor's agent never changes."""

@@ -38,6 +38,7 @@ from etcdmesos.adapters.http.client_tls import wrap_in_tls
 from etcdmesos.adapters.http.connecting import SILENT_SECONDS, connect
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 
 # kazoo's connection
 
@@ -361,7 +362,7 @@ class ZooKeeperSession:
         # Stop on a daemon thread, because kazoo waits for the server, which may be frozen.
         stopping = threading.Thread(target=self._stop, name="zookeeper-stop", daemon=True)
         stopping.start()
-        stopping.join(_CLOSE_SECONDS)
+        waiting.join(stopping, _CLOSE_SECONDS)
 
     def _stop(self) -> None:
         try:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
 from etcdmesos.loggers import get_logger
+from etcdmesos.statemachine import waiting
 
 logger = get_logger(__name__)
 
@@ -43,7 +44,7 @@ class WatcherThread:
         self._closed = True
         self._wakeup.set()
         if self._thread.is_alive():
-            self._thread.join(seconds)
+            waiting.join(self._thread, seconds)
 
     def _run(self) -> None:
         while not self._closed:

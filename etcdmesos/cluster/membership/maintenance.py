@@ -10,7 +10,7 @@ An inverse offer is accepted once no member is left on its agent.
 
 from collections.abc import Iterator
 
-from attrs import evolve
+from attrs import AttrsInstance, evolve
 
 from etcdmesos.cluster.placement.offered import maintenance_is_near
 from etcdmesos.cluster.state.commands import AcceptInverseOffers, ReadMaintenance
@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.events import (
     MaintenanceRead,
 )
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import BY_MAINTENANCE, Member
+from etcdmesos.cluster.state.record import BY_MAINTENANCE, Member, Record
 from etcdmesos.mesos.offers import Unavailability
 from etcdmesos.statemachine.context import event_of
 
@@ -58,14 +58,26 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
     context = context.update(
         settings=evolve(model.settings, wall_clock=wall_clock), flag_settings=flags
     )
-    # Shift the deadlines of former members' volumes, so that each is kept as long as was intended.
-    shift = wall_clock - model.settings.wall_clock
-    volumes = model.record.former_volumes
-    shifted = tuple(
-        evolve(volume, keep_until=volume.keep_until + shift) if volume.keep_until else volume
-        for volume in volumes
+    record = _with_shifted_timers(model.record, wall_clock - model.settings.wall_clock)
+    return context.update(record=record) if record != model.record else context
+
+
+def _with_shifted_timers(record: Record, shift: float) -> Record:
+    """Move the saved times that timers count from or to, so that each lasts as long as intended."""
+
+    def shifted[T: AttrsInstance](value: T, *names: str) -> T:
+        # 0 means that there is no such time.
+        return evolve(value, **{name: at + shift for name in names if (at := getattr(value, name))})
+
+    return evolve(
+        shifted(record, "quorum_lost_at"),
+        pause=record.pause and shifted(record.pause, "since", "until"),
+        leftovers=tuple(shifted(leftover, "since", "keep_until") for leftover in record.leftovers),
+        former_volumes=tuple(
+            shifted(volume, "since", "keep_until", "destroy_requested_at")
+            for volume in record.former_volumes
+        ),
     )
-    return context.update_record(former_volumes=shifted) if shifted != volumes else context
 
 
 def handle_inverse_offers(context: Context) -> Context:

@@ -77,7 +77,7 @@ class AdminInterface:
             self._events,
             phases,
             tls_identity=(lambda: identity) if identity else None,
-            busy_seconds=lambda: runtime.busy_seconds,
+            stalled_seconds=lambda: runtime.stalled_seconds,
             logs=MemberLogs(sandboxes, requires_token=mesos_needs_login),
             measured=self._load_monitor.to_json,
             leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),

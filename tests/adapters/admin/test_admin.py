@@ -108,9 +108,9 @@ def test_livez_responds_while_all_handler_threads_are_busy() -> None:
 def test_livez_fails_when_the_scheduler_is_stuck() -> None:
     """The admin port has its own threads, so it responds while the scheduler's loop is stuck.
 
-    `busy_seconds` is how long that loop has been busy: 59 s is tolerated, and 75 s is not.
+    `stalled_seconds` is how long that loop has not run: 59 s is tolerated, and 75 s is not.
     """
-    model, busy_seconds = make.CONTROLLER.start(make.settings()), [59.0]
+    model, stalled_seconds = make.CONTROLLER.start(make.settings()), [59.0]
     operator = Operator(lambda _: None)
     app = admin_app(
         lambda: (model, 1.0),
@@ -118,11 +118,11 @@ def test_livez_fails_when_the_scheduler_is_stuck() -> None:
         TOKENS,
         EventLog(),
         ("lost",),
-        busy_seconds=lambda: busy_seconds[0],
+        stalled_seconds=lambda: stalled_seconds[0],
     )
     with serve_admin_app(app) as admin:
         assert admin.http_request("GET", "/livez")[0] == 200
-        busy_seconds[0] = 75.0
+        stalled_seconds[0] = 75.0
         assert admin.http_request("GET", "/livez") == (
             503,
             "the scheduler has been stuck for 75 s: restart it; the members keep serving\n",

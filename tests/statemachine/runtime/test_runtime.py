@@ -43,7 +43,7 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 from tests.cluster import make
-from tests.support.waiting import LIMIT
+from tests.support.waiting import LIMIT, until
 
 
 @frozen(kw_only=True)
@@ -223,21 +223,35 @@ def test_repeated_save_failures_are_logged_once_per_reason(
     ]
 
 
-def test_busy_seconds_shows_how_long_the_current_event_has_taken() -> None:
+def test_stalled_seconds_grows_while_the_loop_is_stuck_or_has_stopped() -> None:
     """A stalled disk write blocks the whole loop."""
     now, seen = [100.0], []
 
     class SlowStore(FakeStore):
         def save(self, record: str, /) -> None:
             now[0] += 90.0
-            seen.append(runtime.busy_seconds)
+            seen.append(runtime.stalled_seconds)
 
     core = scripted_core(
         {"Message start": Step(model=(), save="one", wake_at=0.0)}, end_on="TimerFired"
     )
     runtime = Runtime(core, (), SlowStore([]), lambda: now[0])
+    now[0] += 1000.0
+    assert runtime.stalled_seconds == 0.0  # a slow start is no stall
     assert runtime.run(START) == 0
-    assert (seen, runtime.busy_seconds) == ([90.0], 0.0)  # during the save, and afterwards
+    assert (seen, runtime.stalled_seconds) == ([90.0], 0.0)  # during the save, and afterwards
+    now[0] += 70.0
+    assert runtime.stalled_seconds == 70.0
+
+
+def test_an_idle_loop_is_not_stalled() -> None:
+    now = [100.0]
+    runtime = Runtime(lambda model, *_: Step(model=model + 1), 0, NoRecord(), lambda: now[0])
+    threading.Thread(target=runtime.run, daemon=True).start()
+    until(lambda: runtime.model, "the loop runs")
+    now[0] += 90.0
+    until(lambda: runtime.stalled_seconds == 0.0, "the loop has looked for events again")
+    runtime.stop()
 
 
 def test_readers_see_a_new_state_only_after_it_is_saved() -> None:
