@@ -19,6 +19,7 @@ from etcdmesos.version import VERSION
 
 from .examples import EXAMPLES
 from .settings import FlagValues, Setting, without_logins
+lazy from .flag_names import ALL_FLAG_NAMES  # the executor is built without this table
 
 CONFIG = Flag(
     "config",
@@ -235,8 +236,6 @@ def _unknown_variable_warnings(
     flags: Sequence[Flag], environment: Mapping[str, str]
 ) -> Iterator[str]:
     """Yield a warning for each variable that has etcd-mesos's prefix, but belongs to no flag."""
-    from .flag_names import ALL_FLAG_NAMES  # the executor is built without this table
-
     known_variables = {f.variable(name) for name in ALL_FLAG_NAMES}
     known_variables |= {flag.variable for flag in flags}
     for name in sorted(environment.keys() - known_variables):

@@ -10,6 +10,7 @@ from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
 from etcdmesos.errors import BadUsage
 from etcdmesos.flags import to_config
 from etcdmesos.loggers import get_logger
+lazy from etcdmesos.daemons.scheduler.adoption import plan_adoption
 
 from . import scheduler_flags
 from .daemon import raise_open_file_limit, run_and_exit, stop_on_signals
@@ -61,8 +62,6 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
 
 def _print_adoption_plan(config: SchedulerConfig, values: FlagValues) -> int:
     """Print how -adopt would take over an existing etcd cluster.  Return 1 if it cannot, or 0."""
-    from etcdmesos.daemons.scheduler.adoption import plan_adoption  # slow to import
-
     if not config.adopt:
         raise BadUsage("-adopt-dry-run needs -adopt with the cluster's client URLs")
     setup = SchedulerSetup.read(config)

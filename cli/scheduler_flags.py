@@ -6,6 +6,7 @@ from etcdmesos import flags as f
 from etcdmesos.cli import value_warnings
 from etcdmesos.config.master import password_warnings
 from etcdmesos.config.scheduler import SchedulerConfig
+lazy from etcdmesos.cli import config_file
 
 from .flags import CONFIG, GLOG, LEGACY_DRIVER_FLAGS
 from .flags import parse as parse_flags
@@ -63,8 +64,6 @@ def parse(arguments: Sequence[str], environment: Mapping[str, str]) -> FlagValue
 
 def read_config_file(path: str) -> dict[str, Setting]:
     """Return the settings in a scheduler's file by their names.  Raises BadUsage."""
-    from etcdmesos.cli import config_file  # YAML is slow to import
-
     return config_file.read(FLAGS, path)
 
 

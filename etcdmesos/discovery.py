@@ -18,7 +18,7 @@ thread, create a `Discovery`.
 import threading
 import time
 from collections.abc import Generator, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from attrs import evolve
 
@@ -33,10 +33,12 @@ from etcdmesos.etcd.members import MemberList
 from etcdmesos.locator.choice import Cluster, NotFound, Voter
 from etcdmesos.locator.finder import LookupTarget
 from etcdmesos.loggers import get_logger
+lazy from etcdmesos.adapters.etcd.client import cluster_client
 
-if TYPE_CHECKING:
-    # Not `etcd3` itself, which type checkers would take for private to this module.
-    from etcd3 import Etcd3Client
+# For python-etcd3's exceptions and types.  A program's own `import etcd3` before `connect`
+# would fail where protobuf is newer than 3.20.
+lazy from etcdmesos.adapters.etcd.client import etcd3 as etcd3
+lazy from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 
 __all__ = [
     "Cluster",
@@ -232,7 +234,7 @@ def connect(
     ca_file: str = "",
     cert_file: str = "",
     key_file: str = "",
-) -> Etcd3Client:
+) -> etcd3.Etcd3Client:
     """Return a python-etcd3 client for all of the cluster's endpoints, over IPv4.
 
     The client fails over between endpoints.  Create a new client when the cluster changes.
@@ -240,17 +242,12 @@ def connect(
     each request, and the files are the same as for `Discovery`.  Raises EtcdMesosError if no host
     name resolves, and python-etcd3's exception if authentication fails.
     """
-    # Imported here, because gRPC is slow to import and is not needed to list endpoints.
-    from etcdmesos.adapters.etcd.client import cluster_client
-
     tls_identity = _tls_identity(ca_file, cert_file, key_file, cluster.server_name)
     return cluster_client(cluster.client_urls, timeout_seconds, user, password, tls_identity)
 
 
 def _list_members_over_grpc(url: str, seconds: float, tls_identity: IdentityProvider) -> MemberList:
     """Read the member list with the gRPC client, as the user that the certificate names."""
-    from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway  # gRPC is slow to import
-
     listing = GrpcGateway(url, seconds, tls_identity=tls_identity).list_members()
     # This tells the caller that other requests may be denied, although the list was read.
     return evolve(listing, refusal="authentication is enabled")
@@ -265,15 +262,3 @@ def _tls_identity(
             raise BadUsage(f"{cert_file or key_file}: the CA certificate is also required")
         return None
     return identity_from_files(ca_file, cert_file, key_file, server_name)
-
-
-def __getattr__(name: str) -> Any:
-    """Provide python-etcd3 as `discovery.etcd3`, for its exceptions and types.
-
-    An `import etcd3` before the first `connect` would fail where protobuf is newer than 3.20.
-    """
-    if name != "etcd3":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from etcdmesos.adapters.etcd.client import etcd3
-
-    return etcd3

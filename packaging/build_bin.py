@@ -274,7 +274,7 @@ def cached_imports(module: str, path: Path) -> tuple[str, ...]:
 
 
 def find_imports(module: str, path: Path) -> Iterator[str]:
-    """Yield every name that a module may import, including imports inside functions.
+    """Yield every name that a module may import, including lazy imports.
 
     A string that names a project module counts too, because data packages and lazily loaded modules
     are named that way.  `from a import b` counts as a and as a.b.

@@ -25,9 +25,17 @@ from etcdmesos.cli.settings import Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.config.master_fields import ZOOKEEPER_TLS, MasterFields
 from etcdmesos.errors import BadUsage, EtcdMesosError
+lazy from etcdmesos.adapters.moments import start_time
+lazy from etcdmesos.cli.logs import print_stderr
+lazy from etcdmesos.client.connection import admin_address
 
 from . import unused_flags
 from .definition import Command
+lazy from . import file_settings
+lazy from .connection import admin_client
+lazy from .local_scheduler import using_local_scheduler
+lazy from .output import Output
+lazy from .setting_texts import without_dash
 
 PROGRAM = "etcd-mesos-ctl"
 OUTPUT_FORMATS = ("table", "json", "yaml")
@@ -44,15 +52,11 @@ Exit status: 0 success; 1 failed, rejected, cancelled or no response;
 
 def _admin_address(text: str) -> str:
     """Parse -admin: the addresses of schedulers, or a ZooKeeper URL.  Raises ValueError."""
-    from etcdmesos.client.connection import admin_address
-
     return admin_address(text)
 
 
 def _start_time(text: str) -> float:
     """Parse the start of a time range as a Unix time.  The parser is imported only when needed."""
-    from etcdmesos.adapters.moments import start_time
-
     return start_time(text)
 
 
@@ -346,8 +350,6 @@ def main() -> None:
     try:
         run(sys.argv[1:], os.environ)
     except EtcdMesosError as error:
-        from etcdmesos.cli.logs import print_stderr
-
         print_stderr(f"{PROGRAM}: {error}")
         sys.exit(2 if isinstance(error, BadUsage) else 1)
     except BrokenPipeError:
@@ -371,8 +373,6 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     command = _COMMANDS_BY_NAME[arguments[command_index]]
     command_arguments = [*arguments[:command_index], *arguments[command_index + 1 :]]
     if command.module == _CONFIGURATION:
-        from .setting_texts import without_dash
-
         command_arguments = list(map(without_dash, command_arguments))
     flags = (*f.group(f"Flags of {command.name}", *command.own_flags()), *_COMMON_FLAGS)
     values = parse(
@@ -387,12 +387,6 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     values["environment"] = environment
-    from etcdmesos.cli.logs import print_stderr
-
-    from .connection import admin_client
-    from .local_scheduler import using_local_scheduler
-    from .output import Output
-
     names_a_cluster = values["config"] or "admin" in values.settings or values.get("dir")
     defaults = (
         nullcontext() if command.offline or names_a_cluster else using_local_scheduler(values)
@@ -431,8 +425,6 @@ def _read_file(
     command: Command, environment: Mapping[str, str], path: str, overrides: Mapping[str, Setting]
 ) -> Mapping[str, Setting]:
     """Return the settings for `command` in the -config file.  The reader is imported lazily."""
-    from . import file_settings
-
     return file_settings.read(command, environment, path, overrides)
 
 

@@ -8,7 +8,6 @@ import shutil
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdmesos import flags as f
 from etcdmesos.certificates.contents import (
@@ -23,11 +22,13 @@ from etcdmesos.client.admin import Client
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.statemachine.file_sync import creating, replacing, sync_if_possible
 from etcdmesos.units import YEAR_10000, iso
+lazy from etcdmesos.adapters.certificates.authority import (
+    Authority,
+    IssuedCertificate,
+    new_authority,
+)
 
 from .output import Line, Output, Values
-
-if TYPE_CHECKING:
-    from etcdmesos.adapters.certificates.authority import IssuedCertificate
 
 CA_FILE_FLAGS = f.group(
     "Files of the CA",
@@ -76,8 +77,6 @@ def ca(_client: Client, values: Values, output: Output) -> None:
 
 
 def _create_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
-    from etcdmesos.adapters.certificates.authority import new_authority  # slow to import
-
     for path in (cert_path, key_path):
         if path.exists():
             raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
@@ -93,8 +92,6 @@ def _create_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]
 
 
 def _renew_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
-    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
-
     certificates = Authority.read(str(cert_path), str(key_path)).renewed(expires_at)
     try:
         with replacing(cert_path.resolve()) as new:
@@ -113,8 +110,6 @@ ACTIONS = {"init": _create_ca, "renew": _renew_ca}
 
 def client_cert(_client: Client, values: Values, output: Output) -> None:
     """Create a key and a certificate with which an application can connect to etcd."""
-    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
-
     name = values["name"]
     now = _now()
     contents = client_contents(name, now, _validity_seconds(values), as_user=values["as_user"])

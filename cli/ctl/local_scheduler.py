@@ -16,6 +16,8 @@ from etcdmesos.cli.logs import print_stderr
 from etcdmesos.cli.settings import FlagValues
 from etcdmesos.errors import EtcdMesosError
 
+lazy from .file_settings import local_connection
+
 
 @contextmanager
 def using_local_scheduler(values: FlagValues, etc: Path = Path("/etc")) -> Iterator[None]:
@@ -44,8 +46,6 @@ def local_defaults(default_admin: str, etc: Path = Path("/etc")) -> dict[str, st
     schedulers = list(_configured_schedulers(etc))
     if not schedulers:
         return {}
-    from .file_settings import local_connection  # slow to import
-
     try:
         if len(schedulers) > 1:
             raise EtcdMesosError(f"{etc} has the settings of several clusters")

@@ -15,6 +15,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from attrs import frozen
+lazy import yaml
 
 from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.cli.settings import FlagValues
@@ -157,7 +158,5 @@ def print_document(form: str, body: Any) -> None:
     if form == "json":
         print(json.dumps(body, indent=2), flush=True)
     else:
-        import yaml  # slow to import, and rarely needed
-
         text = yaml.safe_dump(body, sort_keys=False, width=100)
         print(text, end="", flush=True)

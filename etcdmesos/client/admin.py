@@ -3,7 +3,7 @@
 import math
 from contextlib import ExitStack, closing
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import Any, Literal, Self
 
 from attrs import field, frozen
 
@@ -19,10 +19,10 @@ from etcdmesos.client.status import Document, Status
 from etcdmesos.config.secrets import masked_repr
 from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
-
-if TYPE_CHECKING:
-    from etcdmesos.client.repository import At
-    from etcdmesos.client.restore import Restore
+lazy from etcdmesos.client import restore
+lazy from etcdmesos.client.repository import At
+lazy from etcdmesos.client.restore import Restore
+lazy from etcdmesos.client.zookeeper import ZooKeeperSchedulers
 
 
 @frozen(kw_only=True)
@@ -190,8 +190,6 @@ class Client:
         `older` allows an older backup if the newest is damaged.  `over_living` allows replacing a
         running cluster.  `without_leased` leaves out all leases and their keys.
         """
-        from etcdmesos.client import restore  # slow to import
-
         request = restore.RestoreRequest(
             source, at=at, older=older, over_living=over_living, without_leased=without_leased
         )
@@ -295,8 +293,6 @@ class Client:
             raise BadUsage(f"-admin: {error}") from None
         if not address.startswith("zk://"):
             return address
-        from etcdmesos.client.zookeeper import ZooKeeperSchedulers  # slow to import
-
         schedulers = ZooKeeperSchedulers(address, self.config.zookeeper_tls_files())
         return self._resources.enter_context(closing(schedulers))
 

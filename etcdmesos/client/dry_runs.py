@@ -1,15 +1,12 @@
 """Asks the scheduler what an operation would do."""
 
-from typing import TYPE_CHECKING
-
 from attrs import frozen
 
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.settings import preview_settings
 from etcdmesos.client.status import Document
-
-if TYPE_CHECKING:
-    from etcdmesos.client.repository import At
+lazy from etcdmesos.client import restore
+lazy from etcdmesos.client.repository import At
 
 
 @frozen
@@ -79,8 +76,6 @@ class DryRuns:
 
         For a running cluster, the result also lists the leased keys.  That needs the token.
         """
-        from etcdmesos.client import restore  # slow to import
-
         request = restore.RestoreRequest(
             source, at=at, older=older, over_living=over_living, without_leased=without_leased
         )

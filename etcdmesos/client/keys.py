@@ -23,6 +23,7 @@ from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.location import RepositoryConfig
 from etcdmesos.client.status import Status
 from etcdmesos.errors import BadUsage
+lazy from etcdmesos.adapters.certificates.authority import Authority
 
 REQUEST_SECONDS = 10.0
 """The timeout for one page of keys, or one transaction."""
@@ -152,8 +153,6 @@ def _tls_identity(config: KeysConfig) -> IdentityProvider | None:
 
 def _temporary_identity(config: KeysConfig) -> IdentityProvider:
     """Issue a client certificate whose key stays in memory.  Raises BadUsage."""
-    from etcdmesos.adapters.certificates.authority import Authority  # slow to import
-
     authority = Authority.read(config.ca_cert_file, config.ca_key_file)
     contents = client_contents("etcd-mesos-ctl", time.time(), DAY)  # noqa: TID251
     identity = authority.issue_identity(contents)

@@ -28,8 +28,10 @@ from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, ru
 from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
+lazy from etcdmesos.adapters.certificates import authority as ca
+lazy from etcdmesos.adapters.certificates.authority import NotAccepted
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # attrs evaluates the types of fields, which would load a lazy import
     from etcdmesos.adapters.certificates.authority import Authority
 
 
@@ -50,8 +52,6 @@ class Certificates:
         """Read the CA, and the TLS files for external members.  Raises BadUsage and Unavailable."""
         if not config.ca_cert_file:
             return cls(external_tls_identity=_external_identity(config, None))
-        from etcdmesos.adapters.certificates import authority as ca
-
         authority = ca.Authority.read(config.ca_cert_file, config.ca_key_file)
         if run_mode(config) is RunMode.RUN:
             _check_member_certificates(config, authority)
@@ -76,8 +76,6 @@ def _now() -> float:
 
 def _check_member_certificates(config: SchedulerConfig, authority: Authority) -> None:
     """Raise BadUsage if members would reject each other's certificates."""
-    from etcdmesos.adapters.certificates.authority import NotAccepted
-
     certificate = config.ca_cert_file
     if authority.until <= _now():
         raise BadUsage(
@@ -125,8 +123,6 @@ def _external_identity(
 
 def admin_identity(authority: Authority, listen: str, advertised: str) -> Identity:
     """Issue the admin port's certificate, which is valid as long as the CA.  Raises BadUsage."""
-    from etcdmesos.adapters.certificates.authority import NotAccepted
-
     now = _now()
     # A scheduler that listens on all addresses also has local clients.
     local_names = (socket.gethostname(), socket.getfqdn(), "localhost", "127.0.0.1", "::1")

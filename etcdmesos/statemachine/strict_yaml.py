@@ -4,6 +4,8 @@ import json
 from collections.abc import Generator
 from typing import Any
 
+lazy import yaml
+
 from etcdmesos.errors import BadChart
 
 
@@ -47,8 +49,6 @@ def _load_json(text: str, origin: str) -> Any:
 
 def _strict_loader_class(note_duplicates: bool) -> Any:
     """Return a safe PyYAML loader that builds `Located` mappings and rejects duplicate keys."""
-    import yaml
-
     # The C version of the loader is seven times faster, but PyYAML may be built without it.
     safe_loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
@@ -84,8 +84,6 @@ def _strict_loader_class(note_duplicates: bool) -> Any:
 
 def _load_yaml(text: str, origin: str, note_duplicates: bool) -> Any:
     """Parse YAML into `Located` mappings, and reject duplicate keys.  Raises BadChart."""
-    import yaml
-
     loader = _strict_loader_class(note_duplicates)
     try:
         return yaml.load(text, loader)  # noqa: S506 - a safe loader

@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Protocol
+lazy import asyncio
 
 from etcdmesos.errors import EtcdMesosError, Starved
 from etcdmesos.loggers import get_logger
@@ -273,8 +274,6 @@ def result_event(command: Command, result: object) -> Event:
 
 def _run_coroutine(command: Command, coroutine: Coroutine[Any, Any, Event | None]) -> Event | None:
     """Run a command's coroutine on a new event loop.  A cancellation is an unknown outcome."""
-    import asyncio  # slow to import, and most programs do not need it
-
     try:
         return asyncio.run(coroutine)
     except asyncio.CancelledError:

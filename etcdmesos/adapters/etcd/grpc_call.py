@@ -8,8 +8,20 @@ import socket
 import struct
 import time
 from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote
+
+lazy from h2.config import H2Configuration
+lazy from h2.connection import H2Connection
+lazy from h2.events import (
+    DataReceived,
+    ResponseReceived,
+    StreamEnded,
+    StreamReset,
+    TrailersReceived,
+)
+lazy from h2.exceptions import H2Error
+lazy from h2.settings import SettingCodes, Settings
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.gateway import host_and_port
@@ -17,9 +29,6 @@ from etcdmesos.adapters.etcd_files.protobuf import StreamFailed
 from etcdmesos.adapters.http import connecting
 from etcdmesos.adapters.http.client import reason_of
 from etcdmesos.adapters.http.client_tls import wrap_in_tls
-
-if TYPE_CHECKING:
-    from h2.connection import H2Connection
 
 _BLOCK_BYTES = 256 * 1024
 _WINDOW_BYTES = 16 * 1024 * 1024
@@ -132,11 +141,6 @@ def start_call(
 
     `announced_length`, if given, replaces the request's real length in the gRPC message prefix.
     """
-    # Imported late, because an executor does not need h2 to start.
-    from h2.config import H2Configuration
-    from h2.connection import H2Connection
-    from h2.settings import SettingCodes, Settings
-
     config = H2Configuration(
         client_side=True, header_encoding="utf-8", validate_inbound_headers=False
     )
@@ -192,9 +196,6 @@ def process_frames(http2: H2Connection, block: bytes, data: bytearray) -> bool:
 
     Returns whether the stream has ended.  Raises StreamFailed.
     """
-    from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
-    from h2.exceptions import H2Error
-
     try:
         events = http2.receive_data(block)
     except H2Error as error:

@@ -41,6 +41,8 @@ from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 from etcdmesos.statemachine.threads import Job, OrderedWorker, Port, Worker, WorkerClosed
+lazy from etcdmesos.adapters.etcd.finder import Finder
+lazy from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 
 log = get_logger(__name__)
 
@@ -73,8 +75,6 @@ class _MemberPort(Port):
 
     def _grpc_gateway(self, command: c.ToMember, timeout: float) -> Gateway:
         """Return a client that calls the command's member through python-etcd3, as our user."""
-        from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway  # see `_import_grpc`
-
         return GrpcGateway(command.client_url, timeout, self._user, self._tls_identity_for(command))
 
     def _gateway(self, command: c.ToMember, timeout: float) -> Gateway:
@@ -212,8 +212,6 @@ class EtcdAdapter(_MemberPort):
                     members=evolve(members, cluster_version=gateway.cluster_version_or_empty())
                 )
             case c.FindOutsiders(client_urls=urls):
-                from etcdmesos.adapters.etcd.finder import Finder  # see `_import_grpc`
-
                 # Inspect a cluster that runs outside Mesos, before it is adopted.
                 finder = Finder(
                     self._change_timeout,

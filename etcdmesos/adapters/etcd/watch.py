@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.grpc_call import MessageTooLong, Rejected
@@ -22,9 +21,7 @@ from etcdmesos.adapters.http.client import Cancellation
 from etcdmesos.backups.changes import Revision, RevisionCompacted, Users
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import get_logger
-
-if TYPE_CHECKING:
-    from etcdmesos.adapters.etcd.watched_member import WatchedMember
+lazy from etcdmesos.adapters.etcd.watched_member import WatchedMember
 
 log = get_logger(__name__)
 
@@ -136,9 +133,6 @@ class Watch:
     def _run(self, cluster_id: str, user: EtcdUser | None) -> None:
         """Run the watch in its thread, and save its final error for the next health check."""
         try:
-            # Imported late, because gRPC is slow to import.
-            from etcdmesos.adapters.etcd.watched_member import WatchedMember
-
             member = WatchedMember(self._client_url, cluster_id, user, self._tls_identity)
             with contextlib.closing(member):
                 self._follow(member)

@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Any
 from urllib.parse import SplitResult, unquote, urlsplit
+lazy from urllib.request import getproxies, proxy_bypass
 
 from attrs import field, frozen
 
@@ -472,9 +473,6 @@ def enable_keepalive(connection: socket.socket) -> None:
 
 def _https_proxy_for(host: str) -> SplitResult | None:
     """Return the proxy that HTTPS_PROXY and NO_PROXY select for `host`, or None."""
-    # Imported late, so that executors start faster.
-    from urllib.request import getproxies, proxy_bypass
-
     text = getproxies().get("https", "")
     if not text or proxy_bypass(host):
         return None

@@ -10,6 +10,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+lazy from ecdsa import NIST256p, SigningKey
+
 from etcdmesos.adapters.certificates.chain import verify_identity
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.client import reason_of, rejects_certificate
@@ -90,8 +92,6 @@ class MemberIdentity(Port):
         """Generate the member's private key once, in an in-memory file that etcd inherits."""
         if self._key:
             return
-        from ecdsa import NIST256p, SigningKey  # slow to import, and only needed with TLS
-
         signing_key = SigningKey.generate(curve=NIST256p)
         key: bytes = signing_key.to_pem(format="pkcs8")
         self._public_key = signing_key.verifying_key.to_pem().decode()

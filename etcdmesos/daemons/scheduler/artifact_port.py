@@ -17,6 +17,7 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import get_logger
+lazy from etcdmesos.adapters.certificates.authority import self_signed_identity
 
 log = get_logger("etcdmesos.scheduler")
 
@@ -108,8 +109,6 @@ def _snapshot_tls_identity(config: SchedulerConfig) -> Identity | None:
     """
     if not (config.backup_public_key or config.backup_private_key_file or config.container_image):
         return None
-    from etcdmesos.adapters.certificates.authority import self_signed_identity  # slow to import
-
     return self_signed_identity()
 
 

@@ -15,6 +15,7 @@ from etcdmesos.config.scheduler import failover_timeout
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.statemachine.ports import CommandPort, Post
 from etcdmesos.statemachine.step import Command, Event
+lazy from etcdmesos.adapters.certificates.authority import CertificatePort
 
 
 def mesos_ports(
@@ -92,6 +93,4 @@ def certificate_ports(post: Post[Event], setup: SchedulerSetup) -> list[CommandP
     """Build the command handler (port) that signs members' keys, if there is a CA."""
     if setup.certificates.authority is None:
         return []
-    from etcdmesos.adapters.certificates.authority import CertificatePort  # slow to import
-
     return [CertificatePort(post, setup.certificates.authority)]

@@ -12,15 +12,15 @@ import ssl
 from pathlib import Path
 from typing import Any
 
+lazy from botocore import BOTOCORE_ROOT
+lazy from botocore.exceptions import DataNotFoundError
+lazy from botocore.session import Session
+
 from etcdmesos.adapters.memory_file import memory_file
 
 
 def new_session() -> Any:
     """Return a session that reads the AWS configuration as it is now."""
-    # Not at the top: it takes 0.2 s and 10 MB, and only S3 needs it.
-    from botocore import BOTOCORE_ROOT
-    from botocore.session import Session
-
     session = Session()
     in_archive = not Path(BOTOCORE_ROOT).is_dir()
     if in_archive:
@@ -40,8 +40,6 @@ class _ArchiveLoader:
     """Replaces botocore's loader, and reads the files that packaging/botocore_data.py adds."""
 
     def load_data(self, name: str) -> Any:
-        from botocore.exceptions import DataNotFoundError
-
         try:
             return json.loads(_read(f"data/{name}.json"))
         except OSError:

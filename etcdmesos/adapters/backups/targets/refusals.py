@@ -5,6 +5,7 @@ executor uses this module, so it imports only the standard library.
 """
 
 import json
+lazy from xml.etree import ElementTree
 
 MAX_MESSAGE_CHARS = 300
 RETRYABLE_STATUSES = (408, 429, 500, 502, 503, 504)
@@ -35,9 +36,6 @@ def error_message(body: bytes) -> str:
 
 def s3_error(body: bytes) -> str:
     """Return an S3 error as in `SlowDown: Please reduce your request rate.`, or else ""."""
-    # Imported late, so that executors start faster.
-    from xml.etree import ElementTree
-
     try:
         root = ElementTree.fromstring(body.strip())  # noqa: S314 - from the server that has our backups
     except ElementTree.ParseError, ValueError:

@@ -30,6 +30,10 @@ from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
 from attrs import evolve, frozen
+lazy from botocore.auth import S3SigV4Auth, S3SigV4QueryAuth
+lazy from botocore.awsrequest import AWSRequest
+lazy from botocore.credentials import Credentials
+lazy from botocore.exceptions import BotoCoreError, ClientError, ConfigParseError
 
 from etcdmesos.adapters.backups.target import (
     SHORT_LIMITS,
@@ -119,9 +123,6 @@ def resolve_account(endpoint: str, region: str, key: str, secret: str) -> S3Acco
     Without a `key`, botocore looks where the AWS tools do: the environment, ~/.aws and instance
     metadata.  Raises TargetFailed if there are no credentials, or their file cannot be read.
     """
-    # Imported late: it takes 0.2 s and 10 MB, and only S3 needs it.
-    from botocore.credentials import Credentials
-
     credentials = Credentials(key, secret) if key else _find_credentials()
     region = region or os.environ.get("AWS_REGION", "")  # botocore ignores this variable
     with _translate_botocore_errors():
@@ -155,8 +156,6 @@ def _find_credentials() -> Any:
 @contextlib.contextmanager
 def _translate_botocore_errors() -> Iterator[None]:
     """Turn botocore's errors into TargetFailed, without any text that may contain a secret."""
-    from botocore.exceptions import BotoCoreError, ClientError, ConfigParseError
-
     _hide_botocore_debug_log()
     try:
         yield
@@ -490,9 +489,6 @@ class S3Target:
         )
 
     def _signed_headers(self, region: str, method: str, url: str, body: bytes) -> Mapping[str, str]:
-        from botocore.auth import S3SigV4Auth
-        from botocore.awsrequest import AWSRequest
-
         request = AWSRequest(method, url, data=body)
         if body:
             digest = hashlib.md5(body, usedforsecurity=False).digest()
@@ -503,9 +499,6 @@ class S3Target:
     def _presigned_url(
         self, method: str, file: str, query: Mapping[str, str], seconds: float
     ) -> str:
-        from botocore.auth import S3SigV4QueryAuth
-        from botocore.awsrequest import AWSRequest
-
         endpoint, region = self._route()
         request = AWSRequest(method, self._url(endpoint, file, query))
         keys = self._root._current_credentials()
