@@ -1,6 +1,11 @@
 # `make help` lists the targets.  Repeated runs are quick, because they skip what is up to date.
 
-PYTHON ?= python3
+PYTHON ?= python3.15
+ifneq ($(filter-out help clean distclean,$(or $(MAKECMDGOALS),all)),)
+ifneq ($(shell $(PYTHON) -c 'import sys; print(sys.version_info >= (3, 15))' 2>/dev/null),True)
+$(error PYTHON=$(PYTHON) is not Python 3.15: install it (`uv python install 3.15`), or run `make PYTHON=/path/to/python3.15`)
+endif
+endif
 UV_VERSION := 0.14.1
 
 # For `make run`.
@@ -260,20 +265,20 @@ swift: $(VENV) ## install an S3 server into .cache/swift, for tests
 zookeeper: $(VENV) ## download ZooKeeper into .cache/zookeeper, for tests
 	@$(PYTHON) tests/downloads zookeeper >/dev/null
 
-# uv, because it works out one lock for all supported Pythons at once.
+# uv, because it works out one lock for all processors at once.
 UV := .cache/uv-$(UV_VERSION)/bin/uv
 $(UV): | $(VENV)
 	@.venv/bin/python -m venv .cache/uv-$(UV_VERSION)
 	@$(@D)/pip install -qq --disable-pip-version-check uv==$(UV_VERSION)
 
 # http-parser is ours, from compat/, and the lock holds only what the registry has.
-COMPILE = $(UV) pip compile --quiet --universal --python-version 3.11 --generate-hashes \
+COMPILE = $(UV) pip compile --quiet --universal --python-version 3.15 --generate-hashes \
 	--no-emit-index-url --no-emit-package http-parser --no-header $(LOCK_FLAGS)
 
 .PHONY: lock
 lock: $(UV) ## regenerate requirements.lock (LOCK_FLAGS=--upgrade selects newer releases)
 	@$(COMPILE) pyproject.toml --group dev --extra simulation --output-file requirements.lock
-	@printf 'setuptools>=77\n' | $(COMPILE) - --output-file packaging/build.lock
+	@printf 'setuptools\n' | $(COMPILE) - --output-file packaging/build.lock
 
 .PHONY: clean
 clean: ## delete the build output, but keep .venv and the downloads in .cache

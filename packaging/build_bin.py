@@ -421,11 +421,7 @@ def installed_files(distribution: Distribution) -> Iterator[tuple[str, Path]]:
             yield path.relative_to(package).as_posix(), path
         return
     for file in distribution.files or []:
-        path = Path(str(file.locate()))
-        # Debian 12's pip records no list of installed files for an sdist.  This is then the list of
-        # its sources, some of which are not installed.
-        if path.exists():
-            yield file.as_posix(), path
+        yield file.as_posix(), Path(str(file.locate()))
 
 
 def compiled_modules(distribution: Distribution) -> dict[str, Path]:

@@ -27,7 +27,6 @@ from debian import apt_blocker, set_up_private_apt, unpack
 from steps import (
     CACHE,
     INTERRUPTED,
-    OLDEST_PYTHON,
     ROOT,
     BuildError,
     download_progress,
@@ -72,8 +71,6 @@ def main() -> int:
         if minor_version(version) not in SOURCES:
             parser.error(f"no source for etcd {version}: there are {', '.join(SOURCES)}.x")
     try:
-        if sys.version_info < OLDEST_PYTHON:
-            raise BuildError(f"needs Python 3.11 or newer, {sys.executable} is older")
         with exclusive_lock("etcd"):
             for version in arguments.versions:
                 print(fetch(version))
@@ -305,7 +302,7 @@ def fetch_from_pypi(version: str) -> Path:
 
 
 def pip_command() -> list[str]:
-    """Return the command for pip.  Prefer the one in .venv, because Debian's python3 has none."""
+    """Return the command for pip.  Prefer the one in .venv, because the system's may be missing."""
     python = ROOT / ".venv" / "bin" / "python"
     return [str(python) if python.exists() else sys.executable, "-m", "pip"]
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Puts everything the project needs into .venv, exactly as locked, and the project itself editable.
 
-Runs on a bare python3 (>= 3.11), so it may import nothing but the standard library.  It is safe to
+It runs before .venv exists, so it may import nothing but the standard library.  It is safe to
 run twice or from two shells at once; what is there already stays.
 
 It works in three stages, so that `make run` can start its other work early and skip the last one:
@@ -23,7 +23,6 @@ from pathlib import Path
 import debian
 from steps import (
     INTERRUPTED,
-    OLDEST_PYTHON,
     ROOT,
     BuildError,
     exclusive_lock,
@@ -63,11 +62,6 @@ def main() -> int:
 
 
 def make_venv() -> None:
-    if sys.version_info < OLDEST_PYTHON:
-        raise BuildError(
-            f"needs Python 3.11 or newer, {sys.executable} is {sys.version.split()[0]}: "
-            "say `make PYTHON=/path/to/python3.11`"
-        )
     if venv_python_version() == f"{sys.version_info.major}.{sys.version_info.minor}":
         return
     ensure_ensurepip()

@@ -1,6 +1,6 @@
 """Helpers for the scripts in this folder: running commands, locking, and reporting progress.
 
-They run on a bare python3 (>= 3.11), so nothing here or in them imports more than the standard
+They run before .venv exists, so nothing here or in them imports more than the standard
 library.  This folder must never get an ``__init__.py``: it would hide PyPI's ``packaging``.
 """
 
@@ -16,7 +16,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 CACHE = ROOT / ".cache"
-OLDEST_PYTHON = (3, 11)
 INTERRUPTED = 130
 """The exit status that shells use for SIGINT."""
 
@@ -38,8 +37,6 @@ def print_fetched(name: str, fetch: Callable[[], Path]) -> int:
     """Call `fetch` under the lock `name`, print the folder it returns, and return the exit
     status."""
     try:
-        if sys.version_info < OLDEST_PYTHON:
-            raise BuildError(f"needs Python 3.11 or newer, {sys.executable} is older")
         with exclusive_lock(name):
             print(fetch())
     except BuildError as refused:

@@ -48,7 +48,7 @@ def _last_part() -> str:
         if _git("rev-parse", "--is-shallow-repository") == "true":
             return "0+" + _git("log", "-1", "--no-show-signature", "--format=%ct.g%h")
         return _git("rev-list", "--count", "HEAD")
-    except OSError, subprocess.CalledProcessError:
+    except (OSError, subprocess.CalledProcessError):
         return "0+unknown"
 
 

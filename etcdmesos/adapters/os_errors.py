@@ -4,7 +4,7 @@ import os
 
 
 def exists(path: os.PathLike[str]) -> bool:
-    """Raises OSError if that is unknown.  Since Python 3.14, `Path.exists` returns False then."""
+    """Raises OSError if that is unknown.  `Path.exists` would return False."""
     try:
         os.stat(path)
     except FileNotFoundError, NotADirectoryError, ValueError:

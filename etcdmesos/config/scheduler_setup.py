@@ -152,7 +152,7 @@ def _current_user() -> str:
         return pwd.getpwuid(os.getuid()).pw_name
     try:
         return getpass.getuser()
-    except KeyError, OSError:
+    except OSError:
         raise BadUsage(
             f"-mesos-user is missing: this process runs as user {os.getuid()}, which has no name, "
             "and Mesos needs a user name to run tasks"

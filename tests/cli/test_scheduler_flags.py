@@ -151,14 +151,11 @@ def test_the_task_user_defaults_to_the_user_of_the_scheduler_process(
     assert parse("-mesos-user=nobody").task_user == "nobody"
 
 
-@pytest.mark.parametrize("error", [KeyError("getpwuid(): uid not found: 4711"), OSError("no name")])
-def test_mesos_user_is_required_if_the_uid_has_no_name(
-    error: Exception, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Mesos identifies accounts by name.  Python raises KeyError before 3.13."""
+def test_mesos_user_is_required_if_the_uid_has_no_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Mesos identifies accounts by name."""
 
     def getuser() -> str:
-        raise error
+        raise OSError("no name")
 
     monkeypatch.setattr(getpass, "getuser", getuser)
     monkeypatch.setattr(os, "getuid", lambda: 4_000_000_000)

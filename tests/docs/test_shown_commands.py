@@ -31,7 +31,6 @@ CALL = re.compile(rf"{PROGRAM}(?= )((?:(?![,:;.] |&&|\]\(|{PROGRAM} )[^`|#)\n])*
 FLAG = re.compile(r"(?<!\S)--?([a-z][\w*-]*)")
 SPAN = re.compile(r"(?<!`)`((?:[^`\n]|\n(?!\n))+)`(?!`)")
 BLOCK = re.compile(r"^```.*?^```|^ {4}[^\n]*", re.DOTALL | re.MULTILINE)
-# An atomic group, because a possessive quantifier loses the last character on Python 3.11.2.
 METRIC = re.compile(r"\b(etcd_mesos_(?>(?:\w|(?<=_)\{[\w,]+\})*))(?!-[\d*])(?:\{([^}]*)\})?")
 
 

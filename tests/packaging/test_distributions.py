@@ -7,12 +7,10 @@ only what they fetch from it, as they would on other hosts.
 import importlib
 import os
 import re
-import shutil
 import subprocess
 import sys
-import tomllib
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -149,26 +147,6 @@ print(sorted(used - set(build_backend.NEEDED)))
     assert subprocess.check_output(command, cwd=ROOT / "packaging", text=True) == "[]\n"
 
 
-def test_the_build_finds_the_files_of_an_egg_info_distribution(tmp_path: Path) -> None:
-    """Debian 12's pip may leave only SOURCES.txt, which also lists files that are not installed."""
-    egg_info = tmp_path / "thing.egg-info"
-    egg_info.mkdir()
-    (egg_info / "PKG-INFO").write_text("Name: thing\n")
-    (egg_info / "SOURCES.txt").write_text("README.rst\nthing.py\n")
-    (tmp_path / "thing.py").touch()
-    program = (
-        "import build_bin, importlib.metadata as m; "
-        "print(*build_bin.content_of(m.distribution('thing')))"
-    )
-    result = subprocess.run(
-        [sys.executable, "-c", program],
-        env={**os.environ, "PYTHONPATH": f"{ROOT / 'packaging'}:{tmp_path}"},
-        capture_output=True,
-        text=True,
-    )
-    assert result.stdout == "thing.py\n", result.stderr
-
-
 @contextmanager
 def private_mount(folder: Path) -> Iterator[tuple[str, ...]]:
     """Mount a private tmpfs on `folder`, and yield the prefix for commands that should see it."""
@@ -193,45 +171,24 @@ def private_mount(folder: Path) -> Iterator[tuple[str, ...]]:
         holder.stdin.close()
 
 
-def system_python() -> str:
-    return shutil.which("python3", path=os.defpath) or sys.executable
-
-
-def oldest_versions() -> list[str]:
-    """Return a pin to the lower bound of each dependency, including those of the extras."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    requirements = sum(project["optional-dependencies"].values(), project["dependencies"])
-    return [
-        "{}=={}".format(*re.match(r"([\w-]+)>=([\d.]+)", text).groups()) for text in requirements
-    ]
-
-
 @real_mesos.needed
 @pytest.mark.real
 @pytest.mark.parametrize(
-    ("kind", "versions"),
-    [
-        ("etcd_mesos-*.whl", locked_versions),
-        ("etcd_mesos-*.whl", oldest_versions),
-        pytest.param("*.tar.gz", locked_versions, marks=pytest.mark.long),
-    ],
+    "kind", ["etcd_mesos-*.whl", pytest.param("*.tar.gz", marks=pytest.mark.long)]
 )
 def test_the_readme_steps_work_after_a_pip_install_that_the_agents_cannot_access(
-    dist: Path, tmp_path: Path, kind: str, versions: Callable[[], list[str]]
+    dist: Path, tmp_path: Path, kind: str
 ) -> None:
     """pip installs the dependencies into a mount that only the operator's commands see.
 
-    `follow_the_readme` starts a cluster with the README's commands and verifies it.  pip keeps any
-    allowed version that an environment already has, so the lower bounds must work too.
+    `follow_the_readme` starts a cluster with the README's commands and verifies it.
     """
     environment = tmp_path / "environment"
     environment.mkdir()
     constraints = tmp_path / "constraints.txt"
-    constraints.write_text("\n".join(versions()))
+    constraints.write_text("\n".join(locked_versions()))
     with private_mount(environment) as namespace_prefix:
-        # The lower bounds have no builds for a recent Python.
-        python = system_python() if versions is oldest_versions else sys.executable
-        subprocess.run([*namespace_prefix, python, "-m", "venv", environment], check=True)
+        subprocess.run([*namespace_prefix, sys.executable, "-m", "venv", environment], check=True)
         pip = [
             environment / "bin" / "pip",
             "install",

@@ -113,7 +113,7 @@ def test_each_executable_bundles_everything_that_it_imports(name: str, tmp_path:
 def test_the_executor_is_small_and_has_no_native_modules() -> None:
     """Only the executor's bundled Python has native modules.  Every agent fetches it once."""
     path = executable("etcd-mesos-executor")
-    assert path.stat().st_size < (32_000_000 if sys.version_info < (3, 12) else 36_000_000)
+    assert path.stat().st_size < 36_000_000
     with zipfile.ZipFile(path) as archive:
         names = archive.namelist()
     assert [name for name in names if name.endswith(".so")] == []

@@ -1,8 +1,12 @@
 """Properties of the source tree that tools and builds rely on."""
 
+import os
 import re
+import subprocess
 import tomllib
 from pathlib import Path
+
+import pytest
 
 ROOT = Path(__file__).parents[2]
 
@@ -44,3 +48,20 @@ def test_the_lock_file_has_every_declared_dependency() -> None:
         re.findall(r"^([a-z0-9-]+)==", (ROOT / "requirements.lock").read_text(), re.MULTILINE)
     )
     assert names - {"http-parser"} - locked == set()
+
+
+@pytest.mark.parametrize("python", ["/bin/true", "/no/such/python"])
+def test_make_stops_with_one_line_unless_it_has_python_3_15(python) -> None:
+    command = ["make", "--no-print-directory", "--dry-run", f"PYTHON={python}", "run"]
+    result = subprocess.run(command, cwd=ROOT, env={"PATH": os.defpath}, capture_output=True)
+    [line] = result.stderr.decode().splitlines()
+    assert f"{python} is not Python 3.15: install it" in line
+    assert (result.returncode, result.stdout) == (2, b"")
+
+
+def test_each_lower_bound_is_the_version_that_the_tests_run_with() -> None:
+    locked = dict(re.findall(r"^([\w-]+)==(\S+)", (ROOT / "requirements.lock").read_text(), re.M))
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    for requirement in sum(project["optional-dependencies"].values(), project["dependencies"]):
+        name, bound = re.match(r"([\w-]+)>=([\d.]+)", requirement).groups()
+        assert bound == locked[name.lower()], name
