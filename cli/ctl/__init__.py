@@ -41,7 +41,7 @@ PROGRAM = "etcd-mesos-ctl"
 OUTPUT_FORMATS = ("table", "json", "yaml")
 HELP_WIDTH = 78
 """The width of the -help text, in columns."""
-TOKEN_VARIABLE = f"{f.ENVIRONMENT_PREFIX}TOKEN"
+TOKEN_VARIABLE: str = f"{f.ENVIRONMENT_PREFIX}TOKEN"
 
 INTERRUPTED = 130
 """The exit status that shells use for SIGINT."""
@@ -60,7 +60,7 @@ def _start_time(text: str) -> float:
     return start_time(text)
 
 
-FLAGS = (
+FLAGS: tuple[f.Flag, ...] = (
     evolve(CONFIG, help="YAML file with the cluster's addresses and credentials, such as the "
            "scheduler's own -config; flags and variables override it"),
     f.Flag("admin", _admin_address, "127.0.0.1:23400",

@@ -26,8 +26,10 @@ LOCATION_FLAGS = f.group(
     _DECLARED["cluster-name"],
     _DECLARED["framework-name"],
 )
-SOURCE_FLAGS = f.with_prefix(RepositoryConfig, "restore-")
-READING_FLAGS = f.group(_GROUP, *LOCATION_FLAGS, _DECLARED["seconds"], _DECLARED["work-dir"])
+SOURCE_FLAGS: tuple[f.Flag, ...] = f.with_prefix(RepositoryConfig, "restore-")
+READING_FLAGS: tuple[f.Flag, ...] = f.group(
+    _GROUP, *LOCATION_FLAGS, _DECLARED["seconds"], _DECLARED["work-dir"]
+)
 """The flags of the commands that read a backup on this machine."""
 
 

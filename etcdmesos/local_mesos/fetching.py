@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import IO, Any
 lazy import gzip
 lazy import pwd
+lazy import ssl
 lazy import tarfile
 lazy import zipfile
 lazy from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
@@ -125,13 +126,19 @@ def _download(url: str, target: str, timeout_seconds: float) -> None:
         raise FetchError(f"Error downloading resource: {received} of {expected} bytes")
 
 
+def _connection(url: urllib.parse.SplitResult, timeout_seconds: float) -> HTTPConnection:
+    if url.scheme != "https":
+        return HTTPConnection(url.netloc, timeout=timeout_seconds)
+    context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Mesos' fetcher accepts the CAs that curl does
+    return HTTPSConnection(url.netloc, timeout=timeout_seconds, context=context)
+
+
 def request(method: str, url: str, timeout_seconds: float) -> tuple[HTTPConnection, HTTPResponse]:
     """Send a request and follow redirects.  Raises FetchError unless the final status is 200."""
     for _ in range(_REDIRECTS_MAX):
         parts = urllib.parse.urlsplit(url)
-        secure = parts.scheme == "https"
-        connection_class = HTTPSConnection if secure else HTTPConnection
-        connection = connection_class(parts.netloc, timeout=timeout_seconds)
+        connection = _connection(parts, timeout_seconds)
         path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         connection.putrequest(method, path, skip_accept_encoding=True)
         connection.putheader("Accept", "*/*")

@@ -10,7 +10,7 @@ An inverse offer is accepted once no member is left on its agent.
 
 from collections.abc import Iterator
 
-from attrs import AttrsInstance, evolve
+from attrs import evolve
 
 from etcdmesos.cluster.placement.offered import maintenance_is_near
 from etcdmesos.cluster.state.commands import AcceptInverseOffers, ReadMaintenance
@@ -20,7 +20,14 @@ from etcdmesos.cluster.state.events import (
     MaintenanceRead,
 )
 from etcdmesos.cluster.state.model import Context, Model, without
-from etcdmesos.cluster.state.record import BY_MAINTENANCE, Member, Record
+from etcdmesos.cluster.state.record import (
+    BY_MAINTENANCE,
+    FormerMemberVolume,
+    Leftover,
+    Member,
+    Pause,
+    Record,
+)
 from etcdmesos.mesos.offers import Unavailability
 from etcdmesos.statemachine.context import event_of
 
@@ -65,14 +72,14 @@ def _follow_clock_jump(context: Context, wall_clock: float | None) -> Context:
 def _with_shifted_timers(record: Record, shift: float) -> Record:
     """Move the saved times that timers count from or to, so that each lasts as long as intended."""
 
-    def shifted[T: AttrsInstance](value: T, *names: str) -> T:
+    def shifted[T: (Record, Pause, Leftover, FormerMemberVolume)](value: T, *names: str) -> T:
         # 0 means that there is no such time.
         return evolve(value, **{name: at + shift for name in names if (at := getattr(value, name))})
 
+    leftovers = (shifted(leftover, "since", "keep_until") for leftover in record.leftovers)
     return evolve(
-        shifted(record, "quorum_lost_at"),
+        shifted(record.with_leftovers(*leftovers), "quorum_lost_at"),
         pause=record.pause and shifted(record.pause, "since", "until"),
-        leftovers=tuple(shifted(leftover, "since", "keep_until") for leftover in record.leftovers),
         former_volumes=tuple(
             shifted(volume, "since", "keep_until", "destroy_requested_at")
             for volume in record.former_volumes

@@ -252,7 +252,7 @@ class Settings:
     config: ClusterConfig = _DEFAULTS
     """The cluster's flags.  Read a new one from here, and give it no field of its own.
 
-    `with_config` derives other fields from them.  Those that it only copies are released names.
+    `with_config` derives other fields from them.
     """
     from_file: frozenset[str] = frozenset()
     """The names of the flags that this scheduler has read from its file."""
