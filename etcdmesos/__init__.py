@@ -13,6 +13,7 @@ lazy from etcdmesos.client.keys import KeysConfig
 lazy from etcdmesos.client.lost_writes import plan_lost_writes
 lazy from etcdmesos.client.operation import Operation
 lazy from etcdmesos.client.status import Status
+lazy from etcdmesos.cluster_controller import ClusterController
 lazy from etcdmesos.daemons.executor import Executor, ExecutorConfig
 lazy from etcdmesos.daemons.proxy import Proxy, ProxyConfig
 lazy from etcdmesos.daemons.scheduler import Scheduler, SchedulerConfig
@@ -32,6 +33,7 @@ __all__ = [
     "Client",
     "ClientConfig",
     "Cluster",
+    "ClusterController",
     "Credentials",
     "Discovery",
     "EtcdMesosError",

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.docs.manual_pages import ROOT
-from tests.support.pages import public_names
+from tests.support.pages import blocks, public_names
 
 PAGE = (ROOT / "docs/library/names.md").read_text()
 STATEMACHINE = {
@@ -54,3 +54,8 @@ def test_the_examples_import_only_public_names():
     own_imports = {pair for pair in imported if re.match(r"etcdmesos(?!\.errors$)", pair[0])}
     assert ("etcdmesos", "Scheduler") in own_imports
     assert own_imports - PUBLIC == set()
+
+
+def test_the_example_of_the_clusters_state_machine_prints_what_its_page_shows():
+    program, output = blocks("library/cluster.md")
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True) == output
