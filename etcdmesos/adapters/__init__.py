@@ -1,5 +1,5 @@
 """Turns what happens outside the process into events, and commands into calls.
 
 Each folder covers one peer or subject.  The decision code never imports this package.
-docs/internals/architecture.md lists the folders in the order in which they may import each other.
+.importlinter lists the folders in the order in which they may import each other.
 """
