@@ -4,7 +4,7 @@ import pytest
 
 from tests.hosts.installation import Downloads
 from tests.hosts.layout import Role
-from tests.hosts.procedure import follow
+from tests.hosts.procedure import STEP_SECONDS, follow
 from tests.hosts.shell import in_parallel, wait_for
 
 RELEASED = {
@@ -22,7 +22,7 @@ def test_the_last_release_and_then_etcd_are_upgraded(shared_bed):
     shared_bed.discard()
     bed = shared_bed.boot()
     machines = [*bed.with_role(Role.SCHEDULER), *bed.with_role(Role.PROXY)]
-    in_parallel(lambda machine: machine.run(INSTALL_DEBIANS_PYTHON), machines)
+    in_parallel(lambda machine: machine.run(INSTALL_DEBIANS_PYTHON, timeout=STEP_SECONDS), machines)
     cluster = shared_bed.install(Downloads(RELEASED, {"3.5.30": "3.4.23", " '*/etcdutl'": ""}))
     cluster.wait_until_healthy()
     assert versions(cluster) == {"0.2.2213"}
