@@ -1,6 +1,6 @@
 # `make help` lists the targets.  Repeated runs are quick, because they skip what is up to date.
 
-PYTHON ?= python3.15
+PYTHON ?= $(if $(shell command -v python3.15),python3.15,python3)
 ifneq ($(filter-out help clean distclean,$(or $(MAKECMDGOALS),all)),)
 ifneq ($(shell $(PYTHON) -c 'import sys; print(sys.version_info >= (3, 15))' 2>/dev/null),True)
 $(error PYTHON=$(PYTHON) is not Python 3.15: install it (`uv python install 3.15`), or run `make PYTHON=/path/to/python3.15`)
