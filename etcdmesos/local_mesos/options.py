@@ -75,7 +75,7 @@ class Options:
         last_port = self.first_port + self.agents * PORTS_PER_AGENT - 1
         if self.first_port < 1 or last_port > 65535:
             raise ValueError(f"agents would offer ports {self.first_port} to {last_port}")
-        positive = [field.name for field in fields(self) if field.type == "float"]
+        positive = [field.name for field in fields(self) if field.type is float]
         for name in [*positive, "ping_timeouts_max"]:
             value = getattr(self, name)
             if not value > 0:
