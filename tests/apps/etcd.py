@@ -72,6 +72,8 @@ class Etcd(RealCluster):
         """Cut the member off from its peers.  Proxies, Mesos and the scheduler still reach it."""
         host = self._host(member)
         network.cut(host.address, self._other_addresses(host))
+        # Ask the member first: after a leader transfer, the scheduler may briefly list it as down.
+        until(lambda: not self.has_caught_up(member), f"{member} is cut off")
         self._wait_until_down(member)
         yield
         network.mend(host.address)

@@ -107,7 +107,7 @@ def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
 
     Explanations refer to the manual as "(explain PAGE#SECTION)", and `section` returns that text.
     """
-    ctl.run(["explain", "etcd.md#the-quota"], {})
+    ctl.run(["explain", "reference/etcd.md#the-quota"], {})
     text = capsys.readouterr().out
     assert text.startswith("When the database reaches its quota, etcd rejects all writes.")
     assert "\n    etcd-mesos-ctl defrag\n" in text
@@ -119,7 +119,7 @@ def test_every_referenced_section_of_the_manual_can_be_printed(capsys):
     assert len(references) > 10
     assert all(section(address) for address in references)
     with pytest.raises(BadUsage, match="is not in the manual"):
-        explain(capsys, "etcd.md#the-quote")
+        explain(capsys, "reference/etcd.md#the-quote")
 
 
 def test_explain_keeps_the_line_breaks_of_code_blocks_in_the_manual(capsys):

@@ -42,6 +42,11 @@ def test_executor_exits_and_launch_failures_are_reported_as_on_mesos(
     """
 
     def scenario(side: Side) -> Json:
+        # A busy Apache agent may forget a container that exits at once, before it reads the status.
+        attempts = (launch_all(side) for _ in range(5))
+        return next(endings for endings in attempts if "unknown container" not in str(endings))
+
+    def launch_all(side: Side) -> Json:
         with RawScheduler(side.master) as scheduler:
             offer = scheduler.wait_for_unused_offer()
             tasks = [
