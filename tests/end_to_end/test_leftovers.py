@@ -161,7 +161,7 @@ def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_mem
 
         cluster.ctl("release", *AHEAD)
         until(lambda: not any(map(is_running, executor_pids)), "their tasks are killed")
-        assert "leftovers" not in cluster.stand.record()
+        assert cluster.stand.record()["leftovers"] == []
 
 
 def test_releasing_the_volumes_of_former_members_makes_room_for_new_members(

@@ -14,6 +14,8 @@ from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
+from etcdmesos.protocol import orders
+from etcdmesos.statemachine.plain_values import to_json_data
 from tests.support.free_ports import free_port
 from tests.support.quiet_server import QuietServer
 from tests.support.waiting import TimedOut
@@ -113,7 +115,7 @@ class ScriptedAgent:
                 if call["type"] == "UPDATE":
                     self._store(call["update"]["status"])
                 elif call["type"] == "MESSAGE":
-                    self.messages.put(json.loads(base64.b64decode(call["message"]["data"])))
+                    self.messages.put(message_fields(call["message"]["data"]))
 
     def _subscribe(self, handler: _Handler, call: Json) -> None:
         if self.refuses is not None:
@@ -194,6 +196,12 @@ class ScriptedAgent:
 
     def next_subscription(self, seconds: float = 90.0) -> Json:
         return _next_matching(self.subscriptions, lambda _: True, seconds, "a SUBSCRIBE")
+
+
+def message_fields(data: str) -> Json:
+    """Return all fields of an executor's message in base64, also those that it has omitted."""
+    sent = base64.b64decode(data)
+    return json.loads(sent) | to_json_data(orders.decode(sent))
 
 
 def _respond(handler: _Handler, status: int, text: str) -> None:

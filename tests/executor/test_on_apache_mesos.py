@@ -1,13 +1,12 @@
 """The executor under a real agent: authentication, agent restarts and disk quotas."""
 
 import hashlib
-import json
 import os
 import re
 import shutil
 import subprocess
 import sys
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -20,6 +19,7 @@ from etcdmesos.adapters.sandbox.lock import in_use
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.protocol.orders import Hold, Order, Seed, TakeSnapshot, Tool, encode
 from tests.executor.mesos_tasks import TASK, etcd_pid, launch_member, wait_for_update
+from tests.executor.scripted_agent import message_fields
 from tests.local_mesos.embedded.scheduler import Json, RawScheduler, get_json
 from tests.support.real_etcd import REQUEST_TIMEOUT, VERSIONS, binary, wait_until_idle
 from tests.support.real_mesos import mesos, needed
@@ -198,15 +198,12 @@ def test_a_second_reseed_stays_within_the_disk_quota(tmp_path: Path) -> None:
             )
 
             def is_awaited_report(event: Json) -> bool:
-                report_json = json.loads(b64decode(event.get("message", {}).get("data", "e30=")))
-                return report_json.get("standing") == standing and (
-                    report_json["snapshot"] is not None or kind is Seed
+                report = message_fields(event["message"]["data"]) if "message" in event else {}
+                return report.get("standing") == standing and (
+                    report["snapshot"] is not None or kind is Seed
                 )
 
-            report: dict[str, Any] = json.loads(
-                b64decode(scheduler.wait(is_awaited_report, since)["message"]["data"])
-            )
-            return report
+            return message_fields(scheduler.wait(is_awaited_report, since)["message"]["data"])
 
         for generation in (2, 3):
             wait_until_idle(spec.client_url)
