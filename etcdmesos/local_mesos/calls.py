@@ -175,8 +175,11 @@ def validate_scheduler_call(call: Json) -> None:
     field = _REQUIRED_FIELDS[kind]
     if field is not None and field not in call:
         raise _invalid_scheduler_call(f"Expecting '{field}' to be present")
-    if kind == "ACKNOWLEDGE" and not is_valid_uuid(call["acknowledge"]["uuid"]):
-        raise _invalid_scheduler_call("Not a valid UUID")
+    if kind.startswith("ACKNOWLEDGE"):
+        if not is_valid_uuid(call[kind.lower()]["uuid"]):
+            raise _invalid_scheduler_call("Not a valid UUID")
+        if "agent_id" not in call[kind.lower()]:
+            raise _invalid_scheduler_call("Expecting 'agent_id' to be present")
 
 
 def _validate_subscribe(call: Json) -> None:

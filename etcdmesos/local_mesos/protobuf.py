@@ -26,7 +26,7 @@ MESSAGES = {
         accept_inverse_offers?InverseOffers decline_inverse_offers?InverseOffers revive?Roles
         kill?Kill shutdown?Shutdown acknowledge?Acknowledge
         acknowledge_operation_status?AcknowledgeOperation reconcile?Reconcile
-        reconcile_operations?any message?SchedulerMessage request?any suppress?Roles
+        reconcile_operations?ReconcileOperations message?SchedulerMessage request?any suppress?Roles
         update_framework?Subscribe""",
     "Subscribe": "framework_info!FrameworkInfo suppressed_roles*text",
     "Accept": "offer_ids*Id operations*Operation filters?Filters",
@@ -39,6 +39,8 @@ MESSAGES = {
     "AcknowledgeOperation": "agent_id?Id uuid!bytes operation_id!Id",
     "Reconcile": "tasks*ReconciledTask",
     "ReconciledTask": "task_id!Id agent_id?Id",
+    "ReconcileOperations": "operations*ReconciledOperation",
+    "ReconciledOperation": "operation_id!Id agent_id?Id",
     "SchedulerMessage": "agent_id!Id executor_id!Id data!bytes",
     "Operation": """
         type?OperationType id?Id launch?Launch launch_group?LaunchGroup reserve?Reserved

@@ -21,9 +21,8 @@ What it does not do
   tasks and no max_completion_time;
 - quota, weights, revocable resources, oversubscription, maintenance, inverse offers and
   resource providers: the only operations on resources are schedulers' RESERVE, UNRESERVE,
-  CREATE and DESTROY, and their status is sent once; ACCEPT_INVERSE_OFFERS,
-  DECLINE_INVERSE_OFFERS, REQUEST, UPDATE_FRAMEWORK, ACKNOWLEDGE_OPERATION_STATUS and
-  RECONCILE_OPERATIONS are answered 202 and do nothing;
+  CREATE and DESTROY; ACCEPT_INVERSE_OFFERS, DECLINE_INVERSE_OFFERS, REQUEST and
+  UPDATE_FRAMEWORK are answered 202 and do nothing;
 - a replicated registry: masters that contend in ZooKeeper (`zk`, `masters`) all run in one
   process, which refuses a path that another process's masters use; without ZooKeeper, a
   failover starts a new master at the same address;

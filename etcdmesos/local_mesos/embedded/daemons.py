@@ -158,7 +158,7 @@ class Master(master.Master):
         self._add_json_endpoint(
             "/state-summary", lambda _: state_endpoint.summary(records, HOST, CLUSTER)
         )
-        self._add_json_endpoint("/slaves", lambda _: state_endpoint.slaves(records))
+        self._add_json_endpoint("/slaves", lambda query: state_endpoint.slaves(records, query))
         self._add_json_endpoint(
             "/frameworks",
             lambda query: state_endpoint.frameworks(records, query.get("framework_id")),

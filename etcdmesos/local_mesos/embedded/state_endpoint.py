@@ -103,10 +103,16 @@ def _recovered_slave(agent_id: str, entry: RegistryEntry) -> Json:
     }
 
 
-def slaves(records: MasterRecords) -> Json:
-    """Return the body of /slaves."""
-    result = [slave_full(records, agent) for agent in records.agents.values()]
-    return {"slaves": result, "recovered_slaves": recovered_slaves(records)}
+def slaves(records: MasterRecords, query: dict[str, str]) -> Json:
+    """Return the body of /slaves, for all agents or the one with the query's `slave_id`."""
+    registered = [slave_full(records, agent) for agent in records.agents.values()]
+    return {
+        name: [agent for agent in agents if query.get("slave_id") in (None, agent["id"])]
+        for name, agents in (
+            ("slaves", registered),
+            ("recovered_slaves", recovered_slaves(records)),
+        )
+    }
 
 
 def _used_and_offered(records: MasterRecords, framework: Framework) -> tuple[Resources, Resources]:

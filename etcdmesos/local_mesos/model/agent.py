@@ -8,7 +8,7 @@ from random import Random
 from typing import Any
 
 from etcdmesos.local_mesos.calls import Refused, is_valid_uuid
-from etcdmesos.local_mesos.model import messages
+from etcdmesos.local_mesos.model import messages, tasks
 from etcdmesos.local_mesos.model.executors import Executors
 from etcdmesos.local_mesos.model.messages import ExecutorToFramework, StatusUpdateManager
 from etcdmesos.local_mesos.model.process import (
@@ -44,6 +44,7 @@ class Agent(Daemon):
         """The connection to the master.  It is None unless the agent is registered."""
         retry = (settings.update_retry, settings.update_retry_max)
         self.updates = StatusUpdateManager(self, self.send_to_master, disk.updates, *retry)
+        self._operations = StatusUpdateManager(self, self._send_result, disk.operations, *retry)
         self.executors = Executors(self, disk, machine)
         self.calls = ExecutorCalls(self)
         self._random = random
@@ -61,6 +62,8 @@ class Agent(Daemon):
             messages.DrainSlave: lambda _message: self.executors.drain(),
             messages.UpdateFramework: self._on_framework_updated,
             messages.ApplyOperation: self._apply_operation,
+            messages.AcknowledgeOperationStatus: self._on_result_acknowledged,
+            messages.ReconcileOperations: self._report_dropped_operations,
             messages.RunTask: self.executors.run_task,
             messages.KillTask: self.executors.kill_task,
             messages.ShutdownExecutor: self.executors.shutdown_executor,
@@ -123,6 +126,7 @@ class Agent(Daemon):
             executor.updates_suppressed = True
             self.executors.destroy(executor)
         self.disk.updates.clear()
+        self.disk.operations.clear()
         self.kill()
 
     def unregister(self) -> None:
@@ -203,7 +207,10 @@ class Agent(Daemon):
             if self._ping_timer is not None:
                 self._ping_timer.cancel()
             self._ping_timer = self.dispatch_after(self._ping_timeout, self._watch_pings)
+            if results := {key: each.pending[0] for key, each in self.disk.operations.items()}:
+                self.send_to_master(messages.UpdateSlave(results))
             self.updates.resume()
+            self._operations.resume()
             self._destroy_missing_executors()
 
     def _destroy_missing_executors(self) -> None:
@@ -237,7 +244,7 @@ class Agent(Daemon):
             self._connection.close()
             self._connection = None
         self.master = None
-        self.updates.paused = True
+        self.updates.paused = self._operations.paused = True
         self.register()
 
     def send_to_master(self, message: object) -> None:
@@ -266,6 +273,8 @@ class Agent(Daemon):
         if self.master is not None:
             self.updates.resume()
 
+    # Operations on resources
+
     def _apply_operation(self, message: messages.ApplyOperation) -> None:
         """Apply a reservation or volume operation, and delete the data of destroyed volumes."""
         self.disk.total = self.disk.total - message.before + message.after
@@ -275,6 +284,23 @@ class Agent(Daemon):
                 and volume_id_of(resource_key) not in message.after.volume_ids()
             ):
                 self._machine.delete_volume(resource_key)
+        if message.key is not None:
+            framework_id, operation_id = message.key
+            status = tasks.operation_status(operation_id, "OPERATION_FINISHED", self.disk.agent_id)
+            status["uuid"] = {"value": self._machine.new_uuid()}
+            self._operations.add(framework_id, status)
+
+    def _send_result(self, update: messages.StatusUpdate) -> None:
+        self.send_to_master(messages.UpdateOperationStatus(update.framework_id, update.status))
+
+    def _on_result_acknowledged(self, message: messages.AcknowledgeOperationStatus) -> None:
+        self._operations.acknowledge(*message.key, message.uuid)
+
+    def _report_dropped_operations(self, message: messages.ReconcileOperations) -> None:
+        for framework_id, name in message.keys:
+            if (framework_id, name) not in self.disk.operations:
+                status = tasks.operation_status(name, "OPERATION_DROPPED", self.disk.agent_id)
+                self.send_to_master(messages.UpdateOperationStatus(framework_id, status))
 
 
 RECOVERING = "Agent has not finished recovery"

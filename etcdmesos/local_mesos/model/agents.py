@@ -9,6 +9,7 @@ from etcdmesos.local_mesos.model.messages import (
     KillTask,
     PingSlave,
     PongSlave,
+    ReconcileOperations,
     RegisterSlave,
     Shutdown,
     ShutdownFramework,
@@ -87,6 +88,8 @@ class Agents:
     def _confirm_registration(self, agent: AgentRecord) -> None:
         total_ping_timeout = self._settings.ping_timeout * self._settings.ping_timeouts_max
         agent.stream.send(SlaveRegistered(agent.id, total_ping_timeout))
+        if agent.operations:
+            agent.stream.send(ReconcileOperations(tuple(agent.operations)))
 
     def _admit(self, agent_id: str, stream: Stream, request: RegisterSlave) -> AgentRecord:
         """Add the agent to the master's records and to the registry, and start pinging it."""
@@ -125,9 +128,9 @@ class Agents:
             agent = self._admit(agent_id, stream, request)
         else:
             agent.info = request.info
-            agent.reregistered_time = self._daemon.clock.now
             if agent.stream is not stream:
                 agent.stream.close()
+        agent.reregistered_time = self._daemon.clock.now
         self._reconnect(agent, stream, request)
         self._recover_frameworks(agent, request)
         self._reconcile_tasks(agent, request, was_unreachable)
@@ -295,7 +298,13 @@ class Agents:
     def _mark_unreachable(self, agent: AgentRecord) -> None:
         entry = RegistryEntry(agent.info, agent.pid, self._daemon.clock.now)
         self._records.registry.unreachable[agent.id] = entry
+        self._report_operations(agent, "OPERATION_UNREACHABLE", "Agent was marked unreachable")
         self._remove(agent, "TASK_UNREACHABLE", "health check timed out", REASON_AGENT_REMOVED)
+
+    def _report_operations(self, agent: AgentRecord, state: str, text: str) -> None:
+        for framework_id, name in agent.operations:
+            if framework := self._records.frameworks.get(framework_id):
+                framework.report_operation(tasks.operation_status(name, state, agent.id, text))
 
     def unregister(self, agent: AgentRecord, _message: UnregisterSlave) -> None:
         """Remove an agent that leaves the cluster after SIGUSR1."""
@@ -314,6 +323,7 @@ class Agents:
         agent = self._records.agents.get(agent_id)
         if agent is not None:
             agent.stream.send(Shutdown())
+            self._report_operations(agent, "OPERATION_GONE_BY_OPERATOR", text)
             self._remove(agent, "TASK_GONE_BY_OPERATOR", text, reason)
             return
         # The agent is not registered now, so only its unreachable tasks are left to end.

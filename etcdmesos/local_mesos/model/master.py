@@ -9,7 +9,7 @@ from etcdmesos.local_mesos.model import messages
 from etcdmesos.local_mesos.model.agents import Agents
 from etcdmesos.local_mesos.model.frameworks import Frameworks, TaskCalls
 from etcdmesos.local_mesos.model.offers import Allocator
-from etcdmesos.local_mesos.model.operations import AcceptHandler
+from etcdmesos.local_mesos.model.operations import AcceptHandler, OperationCalls
 from etcdmesos.local_mesos.model.process import (
     Clock,
     Daemon,
@@ -50,6 +50,7 @@ class Master(Daemon):
         )
         self.accept_handler = AcceptHandler(clock, records, offers, self.publish_operator_event)
         tasks = TaskCalls(clock, records, offers, self.publish_operator_event)
+        operations = OperationCalls(clock, records, offers, self.publish_operator_event)
         self._call_handlers: dict[str, Callable[[Framework, JsonView], None]] = {
             "TEARDOWN": lambda framework, _body: self.frameworks.remove(framework),
             "ACCEPT": self.accept_handler.accept,
@@ -61,11 +62,15 @@ class Master(Daemon):
             "ACKNOWLEDGE": tasks.acknowledge,
             "RECONCILE": tasks.reconcile,
             "MESSAGE": tasks.message,
+            "ACKNOWLEDGE_OPERATION_STATUS": operations.acknowledge,
+            "RECONCILE_OPERATIONS": operations.reconcile,
         }
         self._message_handlers: dict[type, Callable[[AgentRecord, Any], None]] = {
             messages.StatusUpdate: tasks.on_status_update,
             messages.ExitedExecutor: tasks.on_executor_exited,
             messages.ExecutorToFramework: tasks.on_executor_message,
+            messages.UpdateOperationStatus: operations.on_status,
+            messages.UpdateSlave: operations.on_agent_update,
             messages.PongSlave: self.agents.on_pong,
             messages.UnregisterSlave: self.agents.unregister,
         }

@@ -55,6 +55,19 @@ class StatusUpdate:
 
 
 @frozen
+class UpdateOperationStatus:
+    framework_id: str
+    status: Json
+
+
+@frozen
+class UpdateSlave:
+    """An agent that has just registered lists the unacknowledged results of its operations."""
+
+    operations: dict[Key, Json]
+
+
+@frozen
 class ExecutorToFramework:
     framework_id: str
     executor_id: str
@@ -151,6 +164,21 @@ class ApplyOperation:
 
     before: Resources
     after: Resources
+    key: Key | None
+    """The IDs of the framework and the operation, if the framework wants the result."""
+
+
+@frozen
+class AcknowledgeOperationStatus:
+    key: Key
+    uuid: Json
+
+
+@frozen
+class ReconcileOperations:
+    """The agent must report each of these operations as dropped, unless it has received it."""
+
+    keys: tuple[Key, ...]
 
 
 @define(eq=False)
@@ -164,7 +192,7 @@ class UpdateStream:
 
 
 class StatusUpdateManager:
-    """Sends and retries an agent's status updates.  The streams are checkpointed on its disk."""
+    """Sends and retries the checkpointed status updates of an agent's tasks, or its operations."""
 
     def __init__(
         self,
@@ -188,7 +216,7 @@ class StatusUpdateManager:
 
     def add(self, framework_id: str, status: Json) -> None:
         """Queue an update, and send it at once unless an earlier one of its task is pending."""
-        key = (framework_id, status["task_id"]["value"])
+        key = (framework_id, (status.get("task_id") or status["operation_id"])["value"])
         stream = self._streams.get(key)
         if stream is None:
             stream = self._streams[key] = UpdateStream(framework_id)
@@ -196,7 +224,7 @@ class StatusUpdateManager:
         if len(stream.pending) == 1:
             self._forward(stream)
 
-    def acknowledge(self, framework_id: str, task_id: str, uuid: str) -> Json | None:
+    def acknowledge(self, framework_id: str, task_id: str, uuid: str | Json) -> Json | None:
         """Remove the acknowledged update, and send the task's next one.
 
         Returns the acknowledged update, or None if `uuid` is not that of the oldest pending one.

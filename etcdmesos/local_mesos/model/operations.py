@@ -1,4 +1,4 @@
-"""The master's handling of ACCEPT.  Operations can use only the resources that were offered.
+"""The master's handling of ACCEPT and of its operations, which can use only offered resources.
 
 An invalid operation does not fail its ACCEPT.  Mesos continues with the next operation, and reports
 the error only if the operation has an ID.  Otherwise the failure shows in later offers, or when a
@@ -8,13 +8,13 @@ task is launched on the missing resources.
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from etcdmesos.local_mesos.model import resources, tasks, validation
-from etcdmesos.local_mesos.model.messages import ApplyOperation, RunTask
+from etcdmesos.local_mesos.calls import id_value
+from etcdmesos.local_mesos.model import messages, resources, tasks, validation
 from etcdmesos.local_mesos.model.offers import Allocator
 from etcdmesos.local_mesos.model.process import Clock, Json, JsonView
 from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords
 from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
-from etcdmesos.local_mesos.model.tasks import Task
+from etcdmesos.local_mesos.model.tasks import Key, Task
 
 RESOURCE_FIELD_BY_OPERATION = {
     "RESERVE": "resources",
@@ -23,6 +23,8 @@ RESOURCE_FIELD_BY_OPERATION = {
     "DESTROY": "volumes",
 }
 """The supported operations on resources, and the field in which each lists its resources."""
+ORPHAN_SECONDS = 600.0
+"""How long after an agent's reregistration the results of its operations wait for a framework."""
 
 
 @dataclass(frozen=True)
@@ -135,12 +137,15 @@ class AcceptHandler(CallHandler):
         for offer in accepted:
             self._allocator.remove_offer(offer, rescind=False)
         if error is not None or not accepted:
-            text = f"Task launched with invalid offers: {error or 'No offers specified'}"
+            problem = f"with invalid offers: {error or 'No offers specified'}"
+            for operation in operations:
+                if operation.get("type") in RESOURCE_FIELD_BY_OPERATION:
+                    _reject_operation(framework, operation, f"Operation attempted {problem}")
             self._reject_tasks(
                 framework,
                 _tasks_to_launch(operations),
                 "TASK_DROPPED",
-                text,
+                f"Task launched {problem}",
                 "REASON_INVALID_OFFERS",
             )
             return
@@ -150,9 +155,11 @@ class AcceptHandler(CallHandler):
         for operation in operations:
             kind = operation.get("type")
             if kind in RESOURCE_FIELD_BY_OPERATION:
-                remaining = self._apply_and_report(
-                    framework, agent, operation, remaining, first_offer.role
-                )
+                key = (framework.id, operation["id"]["value"]) if "id" in operation else None
+                try:
+                    remaining = self.apply(agent, operation, remaining, first_offer.role, key)
+                except ValueError as invalid:
+                    _reject_operation(framework, operation, str(invalid))
             elif kind == "LAUNCH":
                 remaining = self._launch(framework, agent, operation, remaining, first_offer.role)
             elif kind == "LAUNCH_GROUP":
@@ -166,42 +173,27 @@ class AcceptHandler(CallHandler):
 
     # Operations on resources
 
-    def _apply_and_report(
+    def apply(
         self,
-        framework: Framework,
         agent: AgentRecord,
         operation: JsonView,
-        remaining: Resources,
+        offered: Resources,
         role: str,
+        key: Key | None,
     ) -> Resources:
-        """Apply an operation on resources, and report its outcome if it has an ID.
+        """Apply an operation to the master's books at once, and send it to the agent.
 
-        Returns the `remaining` offered resources as they are after the operation.
-        """
-        status = {"operation_id": operation.get("id"), "agent_id": {"value": agent.id}}
-        try:
-            remaining = self.apply_operation(agent, operation, remaining, role)
-        except ValueError as error:
-            status |= {"state": "OPERATION_ERROR", "message": str(error)}
-        else:
-            status["state"] = "OPERATION_FINISHED"
-        if operation.get("id") is not None:
-            framework.send("UPDATE_OPERATION_STATUS", {"status": status})
-        return remaining
-
-    def apply_operation(
-        self, agent: AgentRecord, operation: JsonView, remaining: Resources, role: str
-    ) -> Resources:
-        """Apply an operation to the agent, and return the converted `remaining` resources.
-
+        Returns the converted `offered` resources.  `key` identifies an operation that has an ID.
         Raises ValueError if the operation is invalid.
         """
         change = conversion_for(operation, role)
-        check_conversion(change, remaining, agent.total)
+        check_conversion(change, offered, agent.total)
         agent.total = change.apply_to(agent.total)
         agent.cached_available = None
-        agent.stream.send(ApplyOperation(change.before, change.after))
-        return change.apply_to(remaining)
+        if key is not None:
+            agent.operations[key] = tasks.operation_status(key[1], "OPERATION_PENDING", agent.id)
+        agent.stream.send(messages.ApplyOperation(change.before, change.after, key))
+        return change.apply_to(offered)
 
     # Tasks
 
@@ -278,12 +270,77 @@ class AcceptHandler(CallHandler):
             agent.executors.setdefault((framework.id, executor_id), (executor_info, role))
         self._publish("TASK_ADDED", {"task": task.to_operator_json()})
         agent.stream.send(
-            RunTask(framework.info, info, executor_info or _command_executor_info(task), role)
+            messages.RunTask(
+                framework.info, info, executor_info or _command_executor_info(task), role
+            )
         )
         consumed = task.amount
         if not existing:  # a new executor takes its resources from the offer too
             consumed = consumed + resources.parse(executor_info.get("resources", ()))
         return remaining - consumed
+
+
+class OperationCalls(CallHandler):
+    """Handles the calls and messages about the results of operations that have an ID."""
+
+    def on_agent_update(self, agent: AgentRecord, update: messages.UpdateSlave) -> None:
+        """Add the operations that only the agent knows, for example after a master failover."""
+        agent.operations = update.operations | agent.operations
+
+    def on_status(self, agent: AgentRecord, update: messages.UpdateOperationStatus) -> None:
+        """Record and forward a result.  The master acknowledges those of a removed framework."""
+        status = update.status
+        key = (update.framework_id, status["operation_id"]["value"])
+        if "uuid" not in status:  # the agent never received the operation, and says so only once
+            if agent.operations.pop(key, None) is None:
+                return
+        elif key in agent.operations:
+            agent.operations[key] = status
+        waited = self._clock.now - (agent.reregistered_time or 0.0)
+        if framework := self._records.frameworks.get(update.framework_id):
+            framework.report_operation(status)
+        elif update.framework_id in self._records.completed_frameworks or waited >= ORPHAN_SECONDS:
+            self._complete(agent, key, status.get("uuid", {}))
+
+    def acknowledge(self, framework: Framework, body: JsonView) -> None:
+        """Handle ACKNOWLEDGE_OPERATION_STATUS.  It is lost if the agent is not connected."""
+        agent = self._records.agents.get(body["agent_id"]["value"])
+        key = (framework.id, body["operation_id"]["value"])
+        if agent is not None and agent.connected:
+            self._complete(agent, key, {"value": body["uuid"]})
+
+    def _complete(self, agent: AgentRecord, key: Key, uuid: Json) -> None:
+        if agent.operations.get(key, {}).get("uuid") == uuid:
+            del agent.operations[key]
+            agent.stream.send(messages.AcknowledgeOperationStatus(key, uuid))
+
+    def reconcile(self, framework: Framework, body: JsonView) -> None:
+        """Handle RECONCILE_OPERATIONS for the listed operations, or for all if none is listed."""
+        known = {
+            name: {field: value for field, value in status.items() if field != "uuid"}
+            for agent in self._records.agents.values()
+            for (owner, name), status in agent.operations.items()
+            if owner == framework.id
+        }
+        for entry in body.get("operations") or known.values():
+            name, agent_id = entry["operation_id"]["value"], id_value(entry.get("agent_id"))
+            unknown = tasks.operation_status(name, self._unknown_state(agent_id), agent_id)
+            framework.report_operation(known.get(name, unknown))
+
+    def _unknown_state(self, agent_id: str) -> str:
+        """Return the state of an operation that the master does not know, by that of its agent."""
+        if agent_id in self._records.recovered:
+            return "OPERATION_RECOVERING"
+        if agent_id in self._records.registry.unreachable:
+            return "OPERATION_UNREACHABLE"
+        is_gone = agent_id in self._records.registry.gone
+        return "OPERATION_GONE_BY_OPERATOR" if is_gone else "OPERATION_UNKNOWN"
+
+
+def _reject_operation(framework: Framework, operation: JsonView, text: str) -> None:
+    if "id" in operation:
+        name = operation["id"]["value"]
+        framework.report_operation(tasks.operation_status(name, "OPERATION_ERROR", text=text))
 
 
 def _tasks_to_launch(operations: Iterable[JsonView]) -> list[Json]:

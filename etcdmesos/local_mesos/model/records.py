@@ -108,6 +108,10 @@ class Framework:
         if self.stream is not None:
             self.stream.send({"type": kind} if body is None else {"type": kind, kind.lower(): body})
 
+    def report_operation(self, status: Json) -> None:
+        """Send the status of an operation to the scheduler."""
+        self.send("UPDATE_OPERATION_STATUS", {"status": status})
+
     def to_operator_json(self) -> Json:
         """Return the framework in the format of the v1 operator API."""
         reregistered_time = self.reregistered_time or self.registered_time
@@ -143,6 +147,8 @@ class AgentRecord:
     tasks: dict[Key, Task] = field(default_factory=dict)
     executors: dict[Key, tuple[JsonView, str]] = field(default_factory=dict)
     """The ExecutorInfo and the role of each executor."""
+    operations: dict[Key, Json] = field(default_factory=dict)
+    """The latest status of each operation with an ID, until its result is acknowledged."""
     pending_kills: list[Key] = field(default_factory=list)
     unanswered_pings: int = 0
     cached_available: Resources | None = None
@@ -156,7 +162,7 @@ class AgentRecord:
         """Return the fields that show whether the agent's resources are offered."""
         if self.id not in registry.drained:
             return {"active": self.connected, "deactivated": False}
-        state = "DRAINING" if self.tasks else "DRAINED"
+        state = "DRAINING" if self.tasks or self.operations else "DRAINED"
         drain_info = {"state": state, "config": {"mark_gone": False}}
         return {"active": False, "deactivated": True, "drain_info": drain_info}
 

@@ -33,7 +33,7 @@ _PARTITION_AWARE_STATES = frozenset(
 )
 
 Key = tuple[str, str]
-"""A framework ID, and the ID of a task or an executor."""
+"""A framework ID, and the ID of a task, an executor or an operation."""
 
 
 def keys_of_framework(keys: Iterable[Key], framework_id: str) -> list[Key]:
@@ -88,6 +88,13 @@ def status(
         result["timestamp"] = timestamp
     result.update({name: value for name, value in extra_fields.items() if value is not None})
     return result
+
+
+def operation_status(operation_id: str, state: str, agent_id: str = "", text: str = "") -> Json:
+    """Build an OperationStatus that needs no acknowledgement."""
+    fields = {"agent_id": agent_id and {"value": agent_id}, "message": text}
+    present = {name: value for name, value in fields.items() if value}
+    return {"operation_id": {"value": operation_id}, "state": state, **present}
 
 
 @dataclass(eq=False)
@@ -280,6 +287,8 @@ class AgentDisk:
     run_count: int = 0
     executors: dict[Key, Executor] = field(default_factory=dict)
     updates: dict[Key, UpdateStream] = field(default_factory=dict)
+    operations: dict[Key, UpdateStream] = field(default_factory=dict)
+    """The results of operations, until they are acknowledged."""
     completed_executors: list[Executor] = field(default_factory=list)
     """The terminated executors whose sandboxes have not been garbage collected yet."""
     address: str = ""

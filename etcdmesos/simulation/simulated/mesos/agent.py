@@ -107,6 +107,7 @@ class AgentDisk(tasks.AgentDisk):
             self.completed_executors.append(executor)
         self.executors.clear()
         self.updates.clear()
+        self.operations.clear()
 
 
 class Agent(agent.Agent):

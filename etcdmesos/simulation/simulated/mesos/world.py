@@ -233,8 +233,8 @@ class SimulatedMesos:
             return False
         (volume_json,) = resources.render(Resources({resource_key: free.scalars[resource_key]}))
         destroy = {"type": "DESTROY", "destroy": {"volumes": [volume_json]}}
-        self.master.accept_handler.apply_operation(
-            agent_record, destroy, free, resources.role_of(resource_key)
+        self.master.accept_handler.apply(
+            agent_record, destroy, free, resources.role_of(resource_key), key=None
         )
         return True
 
