@@ -51,6 +51,8 @@ events:
   executor_said: An executor sent a message.
   certificate_signed: A member's certificate was signed.
   master_state_read: The master has listed its agents and all frameworks with this framework's name.
+  agents_read: The master has listed the registrations and reservations of some agents.
+  operation_updated: Mesos reports the state of an operation on reservations or volumes.
   member_probed: A member answered a health check.
   outsiders_found: The scheduler has inspected the running cluster that it will adopt.
   member_defragmented: A member has defragmented its database.
@@ -144,6 +146,8 @@ transitions:
   - {trigger: changes_found, source: '*', before: handle_changes_found, why: the change log may have newer data than any survivor}
   - {trigger: changes_published, source: '*', before: handle_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
   - {trigger: master_state_read, source: '*', before: handle_master_state_read, why: a bootstrap must take other frameworks and the agents into account}
+  - {trigger: agents_read, source: '*', before: handle_agents_read, why: an operation on an agent that is still registering can abort Mesos}
+  - {trigger: operation_updated, source: '*', before: handle_operation_updated, why: the agent's next operation waits for this result}
   - {trigger: member_probed, source: '*', before: [handle_member_probed, check_revision], why: health is tracked in every phase}
   - {trigger: endings_read, source: '*', before: handle_endings_read, why: only a cluster that has not ended blocks a new one}
   - {trigger: record_exposed, source: '*', before: handle_record_exposed, why: the operator must be warned if the record is unprotected}

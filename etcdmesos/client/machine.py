@@ -17,7 +17,7 @@ from etcdmesos.cluster.tasks.labels import CLUSTER, LEFTOVER, PREFIX
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser, names_host
 from etcdmesos.mesos.master_state import ListedFramework
-from etcdmesos.mesos.resources import claim_of
+from etcdmesos.mesos.resources import claim_of, volume_id
 
 UNKNOWN = "unknown"
 
@@ -158,7 +158,7 @@ def _agent_blockers(
     # Mesos offers nothing of a drained agent, so its scheduler cannot destroy such a volume yet.
     rows = (row for cluster in clusters for row in (cluster.status or {}).get("volumes", ()))
     unneeded = {row.get("id") for row in rows if row["state"] == "to be destroyed"}
-    for volume in (volume for agent in agents for volume in agent.volumes):
+    for volume in (volume for agent in agents for volume in filter(volume_id, agent.reserved)):
         if (claim := claim_of(volume)) and claim.volume_id not in unneeded:
             advice = "see its cluster's volumes, or free it with the Mesos operator API"
             text = f"its persistent volume {claim.volume_id} may still be needed: {advice}"

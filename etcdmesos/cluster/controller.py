@@ -10,6 +10,7 @@ from typing import cast
 from attrs import evolve
 
 from etcdmesos.cluster import (
+    agent_operations,
     archive_record,
     certificates,
     connections,
@@ -302,7 +303,7 @@ ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(leftover_orders, leftover_tasks, leftovers, late_tasks, rebuild, volumes),
     *(adoption, alarm, closing, defrag, hashing, migration, probes, rollout),
     *(archive_record, certificates, connections, offer_plan, origin, pause, replies),
-    *(lost_revisions, new_agents, sandbox_check, stopping, uninstall),
+    *(agent_operations, lost_revisions, new_agents, sandbox_check, stopping, uninstall),
 )
 """The chart finds its actions here by name.  Each is defined in the module of its subject."""
 CONDITIONS: Mapping[str, Callable[[Context], bool]] = globals()

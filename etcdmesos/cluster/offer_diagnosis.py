@@ -13,6 +13,7 @@ from etcdmesos.cluster.membership.departure import max_members
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
 from etcdmesos.cluster.placement import places as placement
 from etcdmesos.cluster.placement.offered import MAINTENANCE, maintenance_is_near
+from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.state.commands import ReadMasterState
 from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -81,10 +82,13 @@ def _ruled_out_agents(
     more_to_come = model.record.target_size - len(staying) > 1
     unix_now = model.unix_time(context.now)
     ruled_out = dict(model.offer_search.ruled_out)
+    blocked = blocked_agents(model, context.now) if model.settings.volumes else ()
     for held in model.offers.values():
         offer = held.offer
         if maintenance_is_near(model, offer.unavailability, unix_now):
             reason = MAINTENANCE
+        elif offer.agent_id in blocked:
+            reason = "a wait for Mesos"
         elif offer.agent_id in crowded:
             reason = "the data of former members"
         else:

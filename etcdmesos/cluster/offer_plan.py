@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import plan_operations
 from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters
@@ -19,7 +20,7 @@ from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
-from etcdmesos.cluster.state.commands import Decline, Revive, Suppress
+from etcdmesos.cluster.state.commands import Decline, ReadAgents, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.volumes import volumes_need_offers
@@ -32,7 +33,7 @@ def plan_offers(context: Context) -> Context:
     """Decline the offers that are not needed, and suppress or revive offers as needed."""
     if not context.model.mesos.subscribed:
         return context
-    context = plan_zone_search(context)
+    context = plan_zone_search(plan_operations(context))
     now = context.now
     placing = _new_member_needs_offers(context.model, now)
     restart_hosts = frozenset(member.host for member in members_due_for_restart(context.model, now))
@@ -138,7 +139,7 @@ def _decline_offers(
     later_retries = without(model.offers_to_decline, *due_retries)
     # A restart may wait for the rest of its resources, and its machine may have a new address.
     restarts = {i for plan in restart_plans(model, context.now) for i in plan.placement.offer_ids}
-    wanted = model.reserved_offers().union(chosen, restarts)
+    wanted = model.reserved_offers().union(chosen, restarts, _offers_awaiting_read(model))
     unneeded = [
         offer_id
         for offer_id, held in model.offers.items()
@@ -156,6 +157,11 @@ def _decline_offers(
     return context.update(offers=kept, offers_to_decline=later_retries).emit(
         Decline(offer_ids=to_decline, refuse_seconds=_refusal_seconds(model))
     )
+
+
+def _offers_awaiting_read(model: Model) -> Collection[str]:
+    """Return all held offers while agents are being read, as the answer may change a choice."""
+    return model.offers if model.under_way(ReadAgents) else ()
 
 
 def _refusal_seconds(model: Model) -> float:

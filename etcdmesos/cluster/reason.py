@@ -224,6 +224,11 @@ class Code(enum.Enum):
         "the volume of {member} is not destroyed, because {disk} on {hostname} may hold another "
         "owner's data: check what is mounted there"
     )
+    AGENTS_REGISTERING = "waiting for Mesos to finish registering {hosts}"
+    AGENT_NEEDS_RESTART = (
+        "the Mesos master has a wrong list of the reservations on {hostname}, so none is changed "
+        "there: restart the Mesos agent on {hostname}"
+    )
     DATA_TAKES_ROOM = (
         "{kept}: to make room, delete that data with etcd-mesos-ctl release {arguments}"
     )

@@ -8,7 +8,9 @@ from collections.abc import Iterable
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import SETTLE_SECONDS
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
+from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
 from etcdmesos.cluster.snapshot_download import revoke_download_url
@@ -63,7 +65,10 @@ def _volume_deadline(model: Model, task_deadline: float) -> float:
         # Their agents are gone for good, so wait only briefly.  If the machines had returned under
         # new agent IDs, Mesos would offer the volumes within this time.
         return model.phase_since + VOLUME_REOFFER_SECONDS
-    return task_deadline + model.settings.member_timeout
+    deadline = task_deadline + model.settings.member_timeout
+    # An agent that has just returned gets time to settle and make an offer, but only once.
+    settled_at = min(all_settled_at(model), deadline + SETTLE_SECONDS)
+    return max(deadline, settled_at + 2 * model.settings.refuse)
 
 
 def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:

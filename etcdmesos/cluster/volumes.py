@@ -9,10 +9,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
+from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
+from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.commands import Reconcile
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
@@ -254,10 +257,24 @@ def _check_for_gone_agents(context: Context) -> Context:
 
 def _destroy_offered(context: Context, offer: Offer) -> Context:
     """Destroy former members' volumes and reservations in `offer`, if the safety rules allow it."""
-    released = gate.release_resources(context, offer)
-    if released is None:
+    model, now = context.model, context.now
+    command = gate.release_resources(model, offer, now)
+    if command is None:
         return context
-    return released.update(offers=without(context.model.offers, offer.id))
+    context, must_wait = check_agents(context, [offer])
+    if must_wait:
+        return context
+    owners = {claim.member for claim in claims_in((*command.volumes, *command.reserved))}
+    volumes = tuple(
+        # The machine may have a new agent ID, on which the operations must be awaited.
+        evolve(volume, destroy_requested_at=model.unix_time(now), agent_id=offer.agent_id)
+        if volume.member in owners and gate.allows(model, DestroyVolume(volume), now)
+        else volume
+        for volume in model.record.former_volumes
+    )
+    context = context.update_record(former_volumes=volumes)
+    context = context.update(offers=without(model.offers, offer.id))
+    return send_accept(context, offer.agent_id, command)
 
 
 def _forget_gone_volumes(context: Context) -> Context:
@@ -266,17 +283,22 @@ def _forget_gone_volumes(context: Context) -> Context:
     record = context.model.record
     unix_now = context.model.unix_time(context.now)
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
-    remaining = tuple(
+    # Nothing can be inferred about a volume whose release is waiting, or has no result yet.
+    blocked = blocked_agents(model, context.now) - model.gone_agents
+    offered = claims_in(r for held in model.offers.values() for r in held.offer.resources)
+    judged = [
         volume
         for volume in record.former_volumes
-        if not _is_gone(model, volume, offering_agents, unix_now)
-    )
+        if volume.agent_id not in blocked and record.claim_of(volume.member) not in offered
+    ]
+    gone = [volume for volume in judged if _is_gone(model, volume, offering_agents, unix_now)]
+    remaining = tuple(volume for volume in record.former_volumes if volume not in gone)
     if remaining != record.former_volumes:
         context = context.update_record(former_volumes=remaining)
     deadlines = [
         deadline
-        for volume in remaining
-        if (deadline := _presumed_gone_at(model, volume)) is not None
+        for volume in judged
+        if volume not in gone and (deadline := _presumed_gone_at(model, volume)) is not None
     ]
     return context.wake_by(context.now + min(deadlines) - unix_now) if deadlines else context
 
@@ -286,15 +308,14 @@ def _is_gone(
 ) -> bool:
     """Return whether the volume no longer exists, as far as the scheduler can know.
 
-    Mesos shows a volume only in offers, so its absence has to be inferred.  The caller has already
-    tried to destroy the volumes that are in the current offers.
+    Mesos shows a volume only in offers, so its absence has to be inferred.  The current offers do
+    not have it.
     """
     # This time is known if the agent is gone for good, or Mesos was asked to destroy the volume.
     gone_at = _presumed_gone_at(model, volume)
     if gone_at is not None:
         return unix_now >= gone_at
-    # An uninstall destroys each offered volume, so one that gets here was not offered.  It is
-    # missing if its agent makes offers, unless a task that is being killed may still use it.
+    # It is missing if its agent makes offers, unless a task that is being killed may still use it.
     missing_at_uninstall = (
         model.record.uninstalling
         and volume.agent_id in offering_agents

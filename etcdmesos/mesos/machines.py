@@ -10,7 +10,7 @@ from attrs import frozen
 
 from etcdmesos.mesos.json_text import JsonStreamParser, Path
 from etcdmesos.mesos.master_state import ListedFramework, has_hidden_disk, is_connected
-from etcdmesos.mesos.resources import Json, Resource, volume_id
+from etcdmesos.mesos.resources import Json, Resource
 
 
 @frozen(kw_only=True)
@@ -24,8 +24,10 @@ class ListedAgent:
     connected: bool
     framework_ids: tuple[str, ...] = ()
     """The frameworks that have or had tasks here, even if ACLs hide them.  Only in the summary."""
-    volumes: tuple[Resource, ...] = ()
-    """The persistent volumes.  Only in `/slaves`."""
+    reserved: tuple[Resource, ...] = ()
+    """The reservations and persistent volumes.  Only in `/slaves`."""
+    reregistered_at: float = 0.0
+    """The master's Unix time at which the agent last registered again, or 0 if it never has."""
     has_hidden_disk: bool = False
 
 
@@ -75,7 +77,7 @@ class SummaryParser:
             case ("slaves" | "recovered_slaves" as key, _):
                 host = (value["hostname"], _ip_address(value))
                 if not self._machines or any(names_host(m, *host) for m in self._machines):
-                    self._agents.append(_parse_agent(value, is_registered=key == "slaves"))
+                    self._agents.append(parse_agent(value, is_registered=key == "slaves"))
 
 
 def names_host(machine: str, hostname: str, ip: str) -> bool:
@@ -94,7 +96,8 @@ def _parse_framework(framework: Json) -> ListedFramework:
     )
 
 
-def _parse_agent(agent: Json, *, is_registered: bool) -> ListedAgent:
+def parse_agent(agent: Json, *, is_registered: bool) -> ListedAgent:
+    """Parse an element of "slaves", or of "recovered_slaves" if it is not registered."""
     by_role = agent.get("reserved_resources_full", {}).values()
     reserved = (Resource.from_json(data) for resources in by_role for data in resources)
     return ListedAgent(
@@ -103,7 +106,8 @@ def _parse_agent(agent: Json, *, is_registered: bool) -> ListedAgent:
         ip=_ip_address(agent),
         connected=is_registered and is_connected(agent),
         framework_ids=tuple(agent.get("framework_ids", ())),
-        volumes=tuple(resource for resource in reserved if volume_id(resource)),
+        reserved=tuple(reserved),
+        reregistered_at=float(agent.get("reregistered_time", 0.0)),
         has_hidden_disk=has_hidden_disk(agent),
     )
 

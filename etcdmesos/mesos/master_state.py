@@ -501,31 +501,3 @@ class AgentAddressParser:
             address, _, port = str(value["pid"]).rpartition("@")[2].rpartition(":")
             host = value.get("hostname") if self._by_name else ""
             self._address = f"{host or address}:{port}"
-
-
-class CapabilitiesParser:
-    """Parses a master's `/slaves` for one agent's capabilities.  Call `feed`, and then `result`.
-
-    Both raise KeyError, TypeError, ValueError or RecursionError if the body is invalid.
-    """
-
-    def __init__(self, agent_id: str) -> None:
-        self._agent_id = agent_id
-        self._pieces = JsonStreamParser(
-            opened=lambda _path, _is_object: None, piece=self._on_piece, depths={}
-        )
-        self._capabilities: frozenset[str] = frozenset()
-
-    def feed(self, data: bytes) -> None:
-        """Parse the next bytes of the body."""
-        self._pieces.feed(data)
-
-    def result(self) -> frozenset[str]:
-        """Return the agent's capabilities, or an empty set if it is not listed."""
-        self._pieces.finish()
-        return self._capabilities
-
-    def _on_piece(self, path: Path, value: Any) -> None:
-        """Store the capabilities if the parsed `value` is the wanted agent."""
-        if path[:1] == ("slaves",) and value["id"] == self._agent_id:
-            self._capabilities = frozenset(value.get("capabilities", ()))

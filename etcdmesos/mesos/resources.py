@@ -5,7 +5,7 @@ These functions compute what an offer holds, and which part of it a task takes.
 """
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from attrs import Factory, evolve, field, frozen
@@ -433,14 +433,3 @@ def with_claim_usable(resources: Iterable[Resource], claim: Claim | None) -> tup
         else resource
         for resource in resources
     )
-
-
-def offer_operations(
-    kind: str, field_name: str, resources: Sequence[Resource]
-) -> list[dict[str, Any]]:
-    """Return a list with one offer operation on `resources`, or [] if there are none."""
-    if not resources:
-        return []
-    return [
-        {"type": kind, kind.lower(): {field_name: [resource.to_json() for resource in resources]}}
-    ]

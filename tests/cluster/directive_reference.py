@@ -12,6 +12,7 @@ from pathlib import Path
 from attrs import frozen
 
 from tests.cluster.stage import Stage
+from tests.cluster.stage_agents import AgentDirectives
 from tests.cluster.stage_backups import BackupDirectives
 from tests.cluster.stage_closing import ClosingDirectives
 from tests.cluster.stage_defrag import DefragDirectives
@@ -23,6 +24,7 @@ README = Path(__file__).with_name("README.md")
 MARKER = "<!-- The rest of this page is generated.  Edit the docstrings in stage*.py. -->"
 HEADINGS = {
     Stage: "Scheduler, Mesos, etcd and operator",
+    AgentDirectives: "Operations on reservations",
     BackupDirectives: "Backups",
     RestoreDirectives: "Restores",
     LogDirectives: "The change log in a reseed",

@@ -6,6 +6,7 @@ from typing import Any
 from etcdmesos.change_log.model import DiscardChanges, StoreSegment
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.record import Leftover, Member, MembershipChange, Origin, Record
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import Restore
@@ -64,6 +65,11 @@ def record(saved: Record) -> str:
         )
     if saved.leftovers:
         parts.append(f"leftovers: {' '.join(map(leftover, saved.leftovers))}")
+    if operations := open_operations(saved):
+        states = ("!" if o.forgotten else "" if o.applied else "?" for o in operations)
+        parts.append(
+            "open: " + " ".join(o.id + state for o, state in zip(operations, states, strict=True))
+        )
     if saved.pause is not None:
         parts.append(f"paused: {saved.pause.reason}")
     if saved.closure is not None:
@@ -178,6 +184,9 @@ _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.Subscribe: lambda cmd: f"subscribe as {cmd.framework_id or 'a new framework'}",
     c.SendMessage: _executor_command,
     c.ReadMasterState: lambda cmd: f"read the master's {'agents' if cmd.agents_only else 'state'}",
+    c.ReadAgents: lambda cmd: f"read agent {' '.join(cmd.agent_ids)}",
+    c.AcknowledgeOperation: lambda cmd: f"acknowledge {cmd.status.id}",
+    c.ReconcileOperations: lambda cmd: f"ask about {' '.join(id_ for id_, _ in cmd.operations)}",
     c.ListSandbox: lambda cmd: f"list {cmd.path} on {cmd.agent_id}",
     c.ReadLastWords: lambda cmd: f"read the last words of {cmd.status.task_id}",
     c.LoadRecord: lambda _: "load the record",

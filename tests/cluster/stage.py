@@ -54,6 +54,7 @@ from etcdmesos.protocol.seed_note import ReplacedData, SeedNote
 from etcdmesos.statemachine.step import Command, Event
 from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import make, short
+from tests.cluster.stage_agents import AgentDirectives, Master
 from tests.cluster.stage_backups import BackupDirectives, backup_settings
 from tests.cluster.stage_closing import ClosingDirectives
 from tests.cluster.stage_defrag import DefragDirectives
@@ -87,6 +88,7 @@ Most steps of a long tick would be probes that get the same response.
 
 
 class Stage(
+    AgentDirectives,
     BackupDirectives,
     ClosingDirectives,
     LogDirectives,
@@ -115,6 +117,7 @@ class Stage(
         self.schedule: tuple[MachineWindow, ...] | None = None
         self.schedule_read_pending = False
         self.story_answers_listings = False
+        self.master = Master()
         self.lines: list[str] = []  # the output of the current block
         self.muted = False
         self.ended = False  # whether the scheduler has exited
@@ -159,6 +162,7 @@ class Stage(
             *RECURRING,
             c.ReadMaintenance,
             c.ListLogs,
+            *(() if self.master.shown else (c.ReadAgents, c.AcknowledgeOperation)),
             c.CheckRestorable,
             *(() if self.story_answers_listings else (c.ListSandbox,)),
             *((ReadChanges, OpenLog) if self.logged else ()),
@@ -186,6 +190,7 @@ class Stage(
         self.schedule_read_pending |= any(isinstance(x, c.ReadMaintenance) for x in step.commands)
         self._answer_schedule_read()
         self._refuse_listings(step.commands)
+        self.answer_for_agents(step.commands)
         self._answer_probes()
 
     def _refuse_listings(self, commands: Iterable[Command]) -> None:

@@ -79,11 +79,12 @@ def test_each_offer_costs_a_fixed_amount_of_work(script: str, cpus: float) -> No
     """1000 agents make offers, and a loop over all offers for each offer would exceed the limit.
 
     An offer with 0.4 CPUs is too small for a member.  GROWING is a cluster that needs a fourth
-    member.
+    member.  It has volumes, so it looks at the offers again once it has read the chosen agent.
     """
     stage = stage_after(script)
+    steps = 2 if script == GROWING and cpus > 1 else 1
     event = OffersReceived(offers=many_offers(cpus=cpus))
-    assert count_lines_run(lambda: stage.feed(event)) < AGENTS * MAX_LINES_PER_OFFER
+    assert count_lines_run(lambda: stage.feed(event)) < steps * AGENTS * MAX_LINES_PER_OFFER
 
 
 def test_the_volumes_of_former_members_do_not_multiply_the_work() -> None:

@@ -27,6 +27,7 @@ from etcdmesos.errors import IllegalEvent
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm, FoundCluster
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Unavailability
+from etcdmesos.mesos.operations import OperationStatus
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, Sending, encode
 from etcdmesos.statemachine.loop import Loop
@@ -35,6 +36,7 @@ from etcdmesos.statemachine.testing import faulty_world
 from etcdmesos.statemachine.triggers import event_name
 from tests.cluster import backed_up, make
 from tests.cluster.stage import Stage
+from tests.cluster.stage_agents import Master
 from tests.cluster.stage_moving import discovered_member, external_member_entry
 
 WITHOUT_QUORUM = """\
@@ -467,6 +469,12 @@ def sample_events(model: Model) -> Iterator[Event]:
     for master in (make.master_state(2 * ("fw-0" in others), others) for others in states):
         for subscription in (model.mesos.subscription_number, model.mesos.subscription_number - 1):
             yield e.MasterStateRead(state=master, subscription=subscription)
+    for reregistered_at in (0.0, 99.0):
+        agent = evolve(Master().listed("a"), reregistered_at=reregistered_at)
+        read = {"agent_ids": ("a",), "subscription": model.mesos.subscription_number, "after": ""}
+        yield e.AgentsRead(**read, agents=(agent,), master_time=100.0)
+    for state in ("OPERATION_FINISHED", "OPERATION_DROPPED"):
+        yield e.OperationUpdated(status=OperationStatus(id="destroy-a-1", state=state, uuid="u"))
     yield e.ProgressMade(member="etcd-1")
     yield e.StopAsked()
     yield from sample_reports(model)

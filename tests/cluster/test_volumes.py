@@ -6,6 +6,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.observe.tasks import handle_task_updated
+from etcdmesos.cluster.state.agents import AgentView
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.commands import DestroyVolumes, Reconcile
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated, TimerFired
@@ -30,6 +31,7 @@ from etcdmesos.mesos.resources import Resource, as_reserved, as_volume, volume_i
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make
 from tests.cluster.stage import Stage
+from tests.cluster.stage_agents import Master
 from tests.cluster.stage_history import StageWithHistory
 from tests.cluster.volume_records import MEMBERS, record_with_members, subscribed_model
 
@@ -57,6 +59,8 @@ def destroyed_on_offer(
     """Offer etcd-2's volume.  Return the destroyed volume IDs and the unreserved resources."""
     offer = offer or offer_with_etcd_2_volume(record)
     model = subscribed_model(record, offers={"b-1": HeldOffer(offer=offer, since=now)})
+    agent = AgentView(listed=Master().listed(offer.agent_id), read_at=now, settled_at=now)
+    model = evolve(model, mesos=evolve(model.mesos, agents={offer.agent_id: agent}))
     if serving:
         views = {m.name: MemberView(latest=make.health(m.name), latest_at=now) for m in MEMBERS}
         model = evolve(model, member_views=views, write_probe=WriteProbeView(committed_at=now))

@@ -134,8 +134,6 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         self.webui_url = self._description.webui_url
         self.principal_refused = False
         """Whether the master rejected a change of principal, so that none is sent."""
-        self.operation_feedback = False
-        """Whether the master reports the results of operations on agent resources (Mesos 1.9+)."""
         self.initial_leader: str | None = None
         """The leading master according to the detector at the start, before any redirect."""
 
@@ -358,9 +356,6 @@ class Subscription(MesosSchedulerDriver):  # type: ignore[misc]
         interval = info.get("heartbeat_interval_seconds")
         if isinstance(interval, int | float) and 0 < interval < math.inf:
             self._heartbeat_seconds = float(interval)
-        capabilities = info.get("master_info", {}).get("capabilities", [])
-        # Operation feedback came with Mesos 1.9, as did AGENT_DRAINING, so test for that.
-        self.operation_feedback = {"type": "AGENT_DRAINING"} in capabilities
         with self._lock:
             self.framework_id = info["framework_id"]["value"]
             self._subscribed = self._stop_reason is None

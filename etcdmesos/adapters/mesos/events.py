@@ -14,6 +14,7 @@ from attrs import evolve
 from etcdmesos.cluster.state import events as e
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.offers import InverseOffer, Offer
+from etcdmesos.mesos.operations import REFUSED, OperationStatus
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.untrusted_text import truncate_text
@@ -21,9 +22,6 @@ from etcdmesos.untrusted_text import truncate_text
 logger = get_logger(__name__)
 
 Json = Mapping[str, Any]
-
-OPERATION_REFUSED = ("OPERATION_ERROR", "OPERATION_FAILED", "OPERATION_DROPPED")
-"""The terminal states of an operation that was not applied."""
 
 MAX_MESSAGE_CHARS = 256 * 1024
 """The limit for an executor's base64 message.  A report has a few thousand characters."""
@@ -39,16 +37,13 @@ class SubscriptionEvents:
         self,
         post: Post[e.Event],
         decline_inverse: Callable[[Sequence[Json]], None],
-        acknowledge_operation: Callable[[Json], None] | None = None,
     ) -> None:
         """Store the callbacks, which must not block.
 
-        `decline_inverse` receives the ids of malformed inverse offers.  `acknowledge_operation`
-        receives each operation status that an agent resends until it is acknowledged.
+        `decline_inverse` receives the ids of malformed inverse offers.
         """
         self._post = post
         self._decline_inverse = decline_inverse
-        self._acknowledge_operation = acknowledge_operation
         self._operation_error_by_task: dict[str, str] = {}
         self._lock = threading.Lock()
         self._ended = False
@@ -146,17 +141,17 @@ class SubscriptionEvents:
         self._post_unless_ended(e.TaskUpdated(status=task_status))
 
     def operationStatusUpdate(self, _driver: Any, status: Json) -> None:  # noqa: N802
-        """Acknowledge a RESERVE or CREATE status, and save any error for the task's update."""
-        if status.get("uuid") and self._acknowledge_operation is not None:
-            self._acknowledge_operation(status)
-        # This scheduler's operation IDs have the form OPERATION-TASK_ID.
-        operation, _, task_id = status.get("operation_id", {}).get("value", "").partition("-")
-        if status["state"] in OPERATION_REFUSED:
-            message = status.get("message", status["state"])
+        """Post an operation's status, and save the error of a launch's for its task's update."""
+        parsed = OperationStatus.from_json(status)
+        operation, _, name = parsed.id.partition("-")
+        task_id, precedes_launch, _ = name.partition("@")
+        if precedes_launch and parsed.state in REFUSED:
+            message = status.get("message", parsed.state)
             # Keep the first error.  The task's later operations fail only as a consequence.
             self._operation_error_by_task.setdefault(
                 task_id, f"Mesos refused to {operation} for it: {message}"
             )
+        self._post_unless_ended(e.OperationUpdated(status=parsed))
 
     def frameworkMessage(  # noqa: N802
         self, _driver: Any, executor_id: Json, agent_id: Json, data: str

@@ -140,9 +140,7 @@ class MasterReader:
     def state(self, framework_name: str, role: str) -> MasterState:
         """Read the master's state, and the volumes and quota of `role`.  Raises Unreadable."""
         state = self.read(STATE_PATHS, StateParser(framework_name, role))
-        with contextlib.suppress(ValueError):  # without a date, keep waiting for the agents
-            master_time = parsedate_to_datetime(self._response_date).timestamp()
-            state = state.without_overdue_agents(master_time)
+        state = state.without_overdue_agents(self.master_time())
         if role == "*":  # the default role has no volumes or quota
             return evolve(state, may_hide_volumes=False)
         with contextlib.suppress(NotThere):
@@ -153,6 +151,13 @@ class MasterReader:
             state = evolve(state, quota_left=self.read(ROLES_PATHS, roles))
         # If we may view our own role, the hidden reservations belong to other roles.
         return evolve(state, may_hide_volumes=False) if roles.saw_role else state
+
+    def master_time(self) -> float:
+        """Return the Unix time of the last response on the master's clock, or 0 if it had none."""
+        try:
+            return parsedate_to_datetime(self._response_date).timestamp()
+        except ValueError:
+            return 0.0
 
     def close(self) -> None:
         """Cancel the current read and all future reads, without blocking."""

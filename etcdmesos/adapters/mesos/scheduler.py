@@ -2,13 +2,12 @@
 
 Commands run in order on one thread.  Each uses the subscription that was current when it was
 submitted, and fails if that has ended.  The controller decides when to resubscribe, acknowledge
-updates and answer offers.  On its own, the port only declines malformed inverse offers and
-acknowledges operation statuses.
+updates and answer offers.  On its own, the port only declines malformed inverse offers.
 """
 
 import base64
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from attrs import evolve
@@ -19,12 +18,6 @@ from etcdmesos.adapters.mesos.events import SubscriptionEvents
 from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.http import AnswerLost, Credentials, NotSent
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
-from etcdmesos.adapters.mesos.master_reading import (
-    MasterReader,
-    StateLimits,
-    Unreadable,
-    master_paths,
-)
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import (
     CommandDone,
@@ -32,16 +25,14 @@ from etcdmesos.cluster.state.events import (
     Event,
 )
 from etcdmesos.loggers import get_logger
-from etcdmesos.mesos.master_state import CapabilitiesParser
-from etcdmesos.mesos.resources import offer_operations
-from etcdmesos.mesos.tasks import Task, TaskStatus, task_info
+from etcdmesos.mesos.operations import operation_reference
+from etcdmesos.mesos.tasks import TaskStatus, task_info
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
 
 logger = get_logger(__name__)
 
 _CLOSE_SECONDS = 2.0
-_OPERATION_FEEDBACK = "AGENT_OPERATION_FEEDBACK"
 
 
 class MesosScheduler(Port):
@@ -53,8 +44,7 @@ class MesosScheduler(Port):
 
     Any other command results in CommandDone (accepted), CommandFailed (not subscribed, unreachable
     or rejected) or CommandUnknown (response lost).  This takes at most twice `limits.call_seconds`,
-    plus name resolution.  A launch that reserves resources may take another half of
-    `limits.call_seconds` per agent, to read its capabilities.
+    plus name resolution.
     """
 
     carries_out = c.MESOS_CALLS
@@ -77,10 +67,6 @@ class MesosScheduler(Port):
         self._framework = framework
         self._credentials = credentials
         self._limits = limits or Limits()
-        read_limits = StateLimits(seconds=self._limits.call_seconds / 2)
-        self._reader = MasterReader(
-            detector, credentials=credentials, limits=read_limits, tls_identity=tls_identity
-        )
         self._lock = threading.Lock()
         self._subscription: Subscription | None = None
         self._subscription_events: SubscriptionEvents | None = None
@@ -95,7 +81,7 @@ class MesosScheduler(Port):
             return
         with self._lock:  # bind the command to the current subscription, never a newer one
             subscription = self._subscription
-            self._begin(command, lambda: _send_command(subscription, command, self._reader))
+            self._begin(command, lambda: _send_command(subscription, command))
 
     def close(self) -> None:
         """End the subscription and all threads within 4 s.  The framework stays registered."""
@@ -104,7 +90,6 @@ class MesosScheduler(Port):
             self._subscription.join(_CLOSE_SECONDS)
 
     def _interrupt_commands(self) -> None:
-        self._reader.close()
         self._end_subscription("the Mesos adapter was closed")
 
     def master_changed(self, leading: str) -> None:
@@ -135,7 +120,6 @@ class MesosScheduler(Port):
         events = SubscriptionEvents(
             self._post,
             lambda offer_ids: self._decline_inverse(subscription, offer_ids),
-            lambda status: self._acknowledge_operation(subscription, status),
         )
         subscription = Subscription(
             detector=self._detector,
@@ -183,32 +167,15 @@ class MesosScheduler(Port):
     def _decline_inverse(
         self, subscription: Subscription, offer_ids: Sequence[Mapping[str, Any]]
     ) -> None:
-        """Queue a call that declines inverse offers which could not be parsed."""
-        logger.debug("declining inverse offers", extra={"offers": [str(o) for o in offer_ids]})
+        """Queue a call that declines inverse offers which could not be parsed.
 
-        self._call_best_effort(subscription, subscription.declineInverseOffer, list(offer_ids))
-
-    def _acknowledge_operation(self, subscription: Subscription, status: Mapping[str, Any]) -> None:
-        """Acknowledge an operation status.
-
-        Until then, Mesos resends the status and does not consider the agent drained.  The
-        controller learns the outcome from the task's next status update.
+        A failure is only logged, because Mesos repeats them.
         """
-        id_fields = ("operation_id", "agent_id", "resource_provider_id")
-        ids = {name: status[name] for name in id_fields if name in status}
-        body = {**ids, "uuid": status["uuid"]["value"]}
-        self._call_best_effort(
-            subscription, subscription.send_call, "ACKNOWLEDGE_OPERATION_STATUS", body
-        )
-
-    def _call_best_effort(
-        self, subscription: Subscription, method: Callable[..., None], *arguments: object
-    ) -> None:
-        """Queue a call, and only log a failure.  Mesos repeats the event that prompted the call."""
+        logger.debug("declining inverse offers", extra={"offers": [str(o) for o in offer_ids]})
 
         def call() -> None:
             try:
-                subscription.call(method, *arguments)
+                subscription.call(subscription.declineInverseOffer, list(offer_ids))
             except (NotSent, AnswerLost) as error:
                 logger.debug("a call was not accepted", extra={"reason": str(error)})
 
@@ -218,9 +185,7 @@ class MesosScheduler(Port):
             logger.debug("the adapter is closed: dropping a call")
 
 
-def _send_command(
-    subscription: Subscription | None, command: c.Command, reader: MasterReader
-) -> Event:
+def _send_command(subscription: Subscription | None, command: c.Command) -> Event:
     """Send the Mesos call for `command`.  Raises NotSent or AnswerLost."""
     if subscription is None:
         raise NotSent("not subscribed")
@@ -230,13 +195,20 @@ def _send_command(
             # pymesos would decline the offers instead.
             raise NotSent("there is no task to launch")
         case c.Launch(offer_ids=offer_ids, tasks=tasks):
-            _launch_tasks(subscription, offer_ids, tasks, reader)
-        case c.DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
-            operations = [
-                *offer_operations("DESTROY", "volumes", volumes),
-                *offer_operations("UNRESERVE", "resources", reserved),
-            ]
-            _accept_offers(subscription, offer_ids, operations)
+            infos = [task_info(task, subscription.framework_id or "") for task in tasks]
+            if command.operations:
+                launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
+                _accept_offers(subscription, command, launch)
+            else:
+                call(subscription.launchTasks, _ids_json(offer_ids), infos)
+        case c.DestroyVolumes():
+            _accept_offers(subscription, command)
+        case c.AcknowledgeOperation(status=result):
+            body = {**operation_reference(result.id, result.agent_id), "uuid": result.uuid}
+            call(subscription.send_call, "ACKNOWLEDGE_OPERATION_STATUS", body)
+        case c.ReconcileOperations(operations=operations):
+            references = [operation_reference(*ids) for ids in operations]
+            call(subscription.send_call, "RECONCILE_OPERATIONS", {"operations": references})
         case c.Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             call(subscription.declineOffer, _ids_json(offer_ids), {"refuse_seconds": seconds})
         case c.AcceptInverseOffers(offer_ids=offer_ids):
@@ -275,60 +247,15 @@ def _send_command(
     return CommandDone(command=command)
 
 
-def _launch_tasks(
-    subscription: Subscription,
-    offer_ids: Sequence[str],
-    tasks: Sequence[Task],
-    reader: MasterReader,
-) -> None:
-    """Launch `tasks` on the offers, after any reservations and volumes that they need."""
-    infos = [task_info(task, subscription.framework_id or "") for task in tasks]
-    # Only agents that report the results of operations may get operations with IDs.
-    feedback_agents = (
-        _agents_with_feedback(reader, tasks) if subscription.operation_feedback else ()
-    )
-    preparations: list[dict[str, Any]] = []
-    for task in tasks:
-        operations = offer_operations("RESERVE", "resources", task.reserve)
-        operations += offer_operations("CREATE", "volumes", task.create)
-        if task.agent_id in feedback_agents:
-            operations = [_with_id(operation, task) for operation in operations]
-        preparations += operations
-    if preparations:
-        launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
-        _accept_offers(subscription, offer_ids, [*preparations, launch])
-    else:
-        subscription.call(subscription.launchTasks, _ids_json(offer_ids), infos)
-
-
-def _agents_with_feedback(reader: MasterReader, tasks: Sequence[Task]) -> set[str]:
-    """Return the agents that support operation feedback, among those where `tasks` need operations.
-
-    The master drops an operation with an id if the agent lacks this capability.  Offers do not list
-    capabilities, and an agent restart can change them, so they are read for each launch.
-    """
-    capable = set()
-    try:
-        for agent_id in sorted({task.agent_id for task in tasks if task.reserve or task.create}):
-            paths = master_paths("/slaves", slave_id=agent_id)
-            if _OPERATION_FEEDBACK in reader.read(paths, CapabilitiesParser(agent_id)):
-                capable.add(agent_id)
-    except Unreadable as error:
-        logger.info("operations are sent without ids", extra={"reason": str(error)})
-    return capable
-
-
-def _with_id(operation: Mapping[str, Any], task: Task) -> dict[str, Any]:
-    """Return `operation` with an id, so that Mesos reports its result."""
-    return {**operation, "id": {"value": f"{operation['type'].lower()}-{task.id}"}}
-
-
 def _accept_offers(
-    subscription: Subscription, offer_ids: Sequence[str], operations: Sequence[dict[str, Any]]
+    subscription: Subscription, command: c.Launch | c.DestroyVolumes, *then: dict[str, Any]
 ) -> None:
-    """Accept the offers with `operations`.  Unused resources may be offered again at once."""
-    filters = {"refuse_seconds": 0}
-    body = {"offer_ids": _ids_json(offer_ids), "operations": operations, "filters": filters}
+    """Send the command's operations, and `then` more.  The rest may be offered again at once."""
+    body = {
+        "offer_ids": _ids_json(command.offer_ids),
+        "operations": [*(operation.to_json() for operation in command.operations), *then],
+        "filters": {"refuse_seconds": 0},
+    }
     subscription.call(subscription.send_call, "ACCEPT", body)
 
 

@@ -1,4 +1,4 @@
-"""Reads a Mesos master's `/state` and its maintenance schedule for the scheduler.
+"""Reads a Mesos master's `/state`, its agents and its maintenance schedule for the scheduler.
 
 These reads change nothing at the master, so every failure is a CommandFailed.  `etcdmesos.mesos`
 interprets the answers.
@@ -8,18 +8,23 @@ import contextlib
 import time
 from datetime import UTC, datetime
 
+from attrs import asdict
+
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.mesos.http import Credentials
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import (
     AGENTS_PATHS,
     SCHEDULE_PATHS,
+    STATE_PATHS,
     MasterReader,
     NotThere,
     StateLimits,
+    master_paths,
 )
-from etcdmesos.cluster.state.commands import Command, ReadMaintenance, ReadMasterState
-from etcdmesos.cluster.state.events import Event, MaintenanceRead, MasterStateRead
+from etcdmesos.cluster.state.commands import Command, ReadAgents, ReadMaintenance, ReadMasterState
+from etcdmesos.cluster.state.events import AgentsRead, Event, MaintenanceRead, MasterStateRead
+from etcdmesos.mesos.machines import ListedAgent, SummaryParser
 from etcdmesos.mesos.master_state import AgentsParser, MasterState
 from etcdmesos.mesos.offers import ScheduleParser
 from etcdmesos.statemachine.ports import Post
@@ -34,11 +39,11 @@ def wall_clock_offset() -> float:
 class MasterStateReader(Port):
     """A CommandPort that reads the master's state and maintenance schedule.
 
-    Each command results in its event or in CommandFailed within three times `limits.seconds`, plus
-    name resolution.
+    Each command results in its event or in CommandFailed within three times `limits.seconds`, or
+    once that for each agent, plus name resolution.
     """
 
-    carries_out = (ReadMasterState, ReadMaintenance)
+    carries_out = (ReadMasterState, ReadAgents, ReadMaintenance)
     harmless = carries_out
 
     def __init__(
@@ -69,10 +74,19 @@ class MasterStateReader(Port):
         return self._limits.seconds
 
     def _carry_out(self, command: Command) -> Event:
-        """Read the master's maintenance schedule or its state, and return it as an event."""
+        """Read what the command asks for, and return it as an event."""
         if isinstance(command, ReadMaintenance):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock_offset())
+        if isinstance(command, ReadAgents):
+            agents: list[ListedAgent] = []
+            times = []
+            for agent_id in command.agent_ids:
+                paths = (*master_paths("/slaves", slave_id=agent_id), *STATE_PATHS)
+                listed = self._reader.read(paths, SummaryParser()).agents
+                agents += (agent for agent in listed if agent.id == agent_id and agent.connected)
+                times.append(self._reader.master_time())
+            return AgentsRead(**asdict(command), agents=tuple(agents), master_time=min(times))
         assert isinstance(command, ReadMasterState)
         state = self._read_agents() if command.agents_only else self._read_state()
         return MasterStateRead(

@@ -13,6 +13,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.connections import poll_master_state
 from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
@@ -36,7 +37,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BootstrapEmpty
 from etcdmesos.cluster.safety.origin import wait_for_backup_list
 from etcdmesos.cluster.state.bootstrap import BootstrapView
-from etcdmesos.cluster.state.commands import Command, Launch
+from etcdmesos.cluster.state.commands import Launch
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -146,6 +147,9 @@ def _collect_offers(context: Context) -> Context:
         # `plan_offers` declines the offers that are not needed.
         return context.update_bootstrap(holding_since=None)
     if capacity == size:
+        context, must_wait = check_agents(context, placements)
+        if must_wait:
+            return context.update_bootstrap(holding_since=None)
         return _launch_new_generation(context, placements)
     since = now if model.bootstrap.holding_since is None else model.bootstrap.holding_since
     # Compare with the same sum that the timer gets.  `now - since` could be rounded down, and
@@ -249,23 +253,20 @@ def launch_members_together(
     by_offer_ids: dict[tuple[str, ...], list[tuple[Member, Placement]]] = {}
     for member, place in zip(members, places, strict=True):
         by_offer_ids.setdefault(place.offer_ids, []).append((member, place))
-    launches: list[Command] = [
-        Launch(
-            offer_ids=offer_ids,
-            tasks=tuple(server_task(m, p, record, settings) for m, p in pairs),
-        )
-        for offer_ids, pairs in by_offer_ids.items()
-    ]
     used_offer_ids = {offer_id for offer_ids in by_offer_ids for offer_id in offer_ids}
     counters = model.counters
-    return context.update(
+    context = context.update(
         record=record,
         offers={i: held for i, held in model.offers.items() if i not in used_offer_ids},
         bootstrap=evolve(model.bootstrap, holding_since=None, shortfalls=0),
         start_attempt_since=context.now,
         start_attempt_inherited=False,
         counters=evolve(counters, launched=counters.launched + len(members)),
-    ).emit(*launches)
+    )
+    for offer_ids, pairs in by_offer_ids.items():
+        tasks = tuple(server_task(member, place, record, settings) for member, place in pairs)
+        context = send_accept(context, tasks[0].agent_id, Launch(offer_ids=offer_ids, tasks=tasks))
+    return context
 
 
 def reason_to_abandon_bootstrap(model: Model, now: float) -> Reason | None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import start_join_timer
 from etcdmesos.cluster.membership.client_drain import wait_for_drain
@@ -16,6 +17,7 @@ from etcdmesos.cluster.membership.departure import may_leave
 from etcdmesos.cluster.membership.removal import remove_from_record
 from etcdmesos.cluster.membership.replacement import learner_failure
 from etcdmesos.cluster.migration.failures import reset_failed_learners
+from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.queries.health import Assessment
 from etcdmesos.cluster.queries.launch_blockers import launch_blocker
 from etcdmesos.cluster.queries.launch_config import current_launch_config
@@ -84,14 +86,15 @@ def _continue_addition(
         return remove_from_record(context.update(placements={}), member)
     if member.is_external:
         return _continue_external_addition(context, member, entry, state)
-    placement = _launchable_placement(model, member)
+    placement = _launchable_placement(model, member, context.now)
     if entry is None:
         if placement is None or model.membership.failures >= MAX_ADD_ATTEMPTS:
             return remove_from_record(context.update(placements={}), member)
         return request_add_learner(context, member, state)
     member = evolve(member, id=entry.id)
     if placement is not None:
-        return _launch_learner(context, member, placement, listing)
+        context, must_wait = check_agents(context, [placement])
+        return context if must_wait else _launch_learner(context, member, placement, listing)
     # etcd lists a learner that cannot be launched, so the addition becomes a removal.
     removal = evolve(change, kind=ChangeKind.REMOVE, id=entry.id)
     context = context.update_record(change=removal)
@@ -99,12 +102,14 @@ def _continue_addition(
     return _continue_removal(context.update(placements={}), removal, listing, state)
 
 
-def _launchable_placement(model: Model, member: Member) -> Placement | None:
+def _launchable_placement(model: Model, member: Member, now: float) -> Placement | None:
     """Return the place chosen for the new `member`, or None if it can no longer be launched."""
     placement = model.placements.get(member.name)
     if placement is None:
         return None
     if any(offer_id not in model.offers for offer_id in placement.offer_ids):
+        return None
+    if placement.creates_volume and placement.agent_id in blocked_agents(model, now):
         return None
     # The cluster may have switched to a newer version, or grown, since the change was decided.
     return placement if launch_blocker(model) is None else None
@@ -134,17 +139,14 @@ def _launch_learner(
     record = evolve(model.record.with_member(member), change=None)
     counters = model.counters
     context = start_join_timer(context, member.name)
-    return context.update(
+    context = context.update(
         record=record,
         placements={},
         offers=without(model.offers, *placement.offer_ids),
         counters=evolve(counters, launched=counters.launched + 1),
-    ).emit(
-        Launch(
-            offer_ids=placement.offer_ids,
-            tasks=(server_task(member, placement, record, model.settings, listing=listing),),
-        )
     )
+    task = server_task(member, placement, record, model.settings, listing=listing)
+    return send_accept(context, task.agent_id, Launch(offer_ids=placement.offer_ids, tasks=(task,)))
 
 
 def _continue_promotion(

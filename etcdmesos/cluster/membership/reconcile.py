@@ -8,6 +8,7 @@ is started in etcd while no quorum serves.
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
 from etcdmesos.cluster.corruption.schedule import compare_before_adding
 from etcdmesos.cluster.member_steps import advance_member
@@ -237,7 +238,8 @@ def _start_prepared_change(context: Context, upcoming: NextChange, state: Assess
         case Repair():
             return _start_repair(context, upcoming)
         case Placement():
-            return _add_learner(context, upcoming, state)
+            context, must_wait = check_agents(context, [upcoming])
+            return context if must_wait else _add_learner(context, upcoming, state)
         case Invitation():
             return _add_external_learner(context, upcoming, state)
         case Blocked(until=float(until)):

@@ -7,6 +7,7 @@ restarted here, too, after `planned_restart.py` has stopped it.
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.doubtful_volumes import with_doubtful_volume
 from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.absence import reset_absence_timer
@@ -78,11 +79,19 @@ def plan_restarts(context: Context) -> Context:
         context = start_stale_record_check(context)
     if (deadline := record_check_deadline(context.model, context.now)) is not None:
         return context.wake_by(deadline)
-    while (restart := next_restart(context.model, context.now)) is not None:
-        context = _relaunch(context, restart)
-    for waiting in restart_plans(context.model, context.now):
-        context = context.wake_by(restart_due_at(context.model, waiting))
-    return _update_shortages(context)
+    return _update_shortages(_relaunch_due_members(context))
+
+
+def _relaunch_due_members(context: Context) -> Context:
+    """Carry out the restarts that are due, and set a timer for the others."""
+    for plan in restart_plans(context.model, context.now):
+        if context.now < (due_at := restart_due_at(context.model, plan)):
+            context = context.wake_by(due_at)
+            continue
+        context, must_wait = check_agents(context, [plan.placement])
+        if not must_wait:
+            return _relaunch_due_members(_relaunch(context, plan))  # the other plans may change
+    return context
 
 
 def restart_seed(context: Context) -> Context:
@@ -234,11 +243,12 @@ def _relaunch(context: Context, restart: RestartPlan) -> Context:
     # just before it returns.
     context = reset_absence_timer(context, member.name)
     context = context.update_member_view(member.name, restart=view, **NEVER_PROBED)
-    return context.update(
+    context = context.update(
         record=record,
         offers=without(model.offers, *placement.offer_ids),
         counters=evolve(counters, launched=counters.launched + 1),
-    ).emit(Launch(offer_ids=placement.offer_ids, tasks=(task,)))
+    )
+    return send_accept(context, task.agent_id, Launch(offer_ids=placement.offer_ids, tasks=(task,)))
 
 
 def _restarted_member(model: Model, restart: RestartPlan, settings: Settings, now: float) -> Member:

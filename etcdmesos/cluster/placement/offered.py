@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.selection import avoided_at, backed_off_at, ports_of_failures
+from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.queries.busy_members import copy_seconds
 from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.placement import Placement
@@ -20,6 +21,8 @@ MAINTENANCE = "maintenance"
 def usable_offers(model: Model, now: float) -> list[Offer]:
     """Return the held offers of the agents on which a new member may be launched now."""
     occupied_agents = model.agents_with_former_members() | _agents_of_leaving_members(model)
+    if model.settings.volumes is not None:
+        occupied_agents |= blocked_agents(model, now)
     unix_time = model.unix_time(now)
     return [
         without_members_ports(model, held.offer)

@@ -1,5 +1,6 @@
 """The kept data of former members can occupy capacity that a new member needs."""
 
+from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.leftovers import is_running
 from etcdmesos.cluster.state.model import Model
@@ -56,7 +57,7 @@ def out_of_capacity(model: Model, now: float) -> bool:
     """Return whether a new member has found no agent during two full rounds of Mesos offers."""
     since = model.offer_search.room_wanted_since
     offer_interval = model.settings.refuse  # Mesos repeats a declined offer after this time
-    return since is not None and now >= since + 2 * offer_interval
+    return since is not None and now >= max(since, all_settled_at(model)) + 2 * offer_interval
 
 
 def running_leftovers(model: Model) -> list[tuple[str, str]]:

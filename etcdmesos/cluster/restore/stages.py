@@ -9,10 +9,12 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
+from etcdmesos.cluster.agent_operations import check_agents
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import has_untried_restart
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
+from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
@@ -79,6 +81,9 @@ def _advance_restore(context: Context, restore: Restore) -> Context:
         decision = d.DataReturned()
     else:
         decision = _DECIDE_BY_STAGE[restore.stage](context, restore)
+    if isinstance(decision, d.PlacementFound):
+        context, must_wait = check_agents(context, decision.places)
+        decision = NotYet() if must_wait else decision
     if isinstance(decision, NotYet):
         context = context if decision.until is None else context.wake_by(decision.until)
         return _send_stage_commands(context, restore)
@@ -176,7 +181,8 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
     # offers, before concluding that no agent has room.
-    waiting_since = max(model.restore_view.since, model.restore_view.retry_at)
+    view = model.restore_view
+    waiting_since = max(view.since, view.retry_at, all_settled_at(model))
     all_offers_seen_at = waiting_since + 2 * model.settings.refuse
     if now < all_offers_seen_at:
         return NotYet(all_offers_seen_at)

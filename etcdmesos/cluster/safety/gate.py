@@ -121,7 +121,7 @@ from etcdmesos.cluster.safety.operations import (
 )
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, Model, PendingKill, with_leftovers
-from etcdmesos.cluster.state.record import FormerMemberVolume, Member, Step
+from etcdmesos.cluster.state.record import Member, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import BackupSettings
@@ -710,33 +710,22 @@ def discard_command(model: Model, act: acts.DeleteReseedFiles, now: float) -> or
     )
 
 
-def release_resources(context: Context, offer: Offer) -> Context | None:
-    """Destroy the volumes of former members in `offer`, and release their reservations.
+def release_resources(model: Model, offer: Offer, now: float) -> c.DestroyVolumes | None:
+    """Return the command that destroys former members' volumes and reservations in `offer`.
 
     If a volume must be kept, the member's other reservations are still released, because a new
     member may need them.  The result is None if there is nothing to release.
     """
-    model = context.model
-    unix_now = context.model.unix_time(context.now)
     if readiness_blocker(model) is not None:
         return None
-    record, released = model.record, []
-    volumes: list[FormerMemberVolume] = []
-    for volume in record.former_volumes:
-        claim = evolve(record.claim_of(volume.member), framework_id=volume.framework_id)
-        may_destroy = allows(model, acts.DestroyVolume(volume), context.now)
-        claimed = [
+    released = []
+    for volume in model.record.former_volumes:
+        claim = evolve(model.record.claim_of(volume.member), framework_id=volume.framework_id)
+        may_destroy = allows(model, acts.DestroyVolume(volume), now)
+        released += [
             r for r in offer.resources if claim_of(r) == claim and (may_destroy or not volume_id(r))
         ]
-        volumes.append(
-            evolve(volume, destroy_requested_at=unix_now) if claimed and may_destroy else volume
-        )
-        released += claimed
-    if not released:
-        return None
-    return context.update_record(former_volumes=tuple(volumes)).emit(
-        _release_command(offer, released)
-    )
+    return _release_command(offer, released) if released else None
 
 
 def _release_command(offer: Offer, resources: list[Resource]) -> c.DestroyVolumes:

@@ -22,6 +22,7 @@ from etcdmesos.certificates.contents import CertificateContents
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.etcd.hashes import DataHash
 from etcdmesos.etcd.members import Alarm
+from etcdmesos.mesos.operations import OperationStatus, ResourceOperation
 from etcdmesos.mesos.resources import Resource
 from etcdmesos.mesos.tasks import Task, TaskStatus
 from etcdmesos.protocol.orders import UploadTarget
@@ -56,6 +57,18 @@ class ReadMasterState(Paced):
     """The number of the current subscription (`MesosLink.subscription_number`)."""
     agents_only: bool = False
     """Whether the agents are enough.  They cost the master much less than all tasks do."""
+
+
+@frozen(kw_only=True)
+class ReadAgents(Command):
+    """Read what the master lists about these agents.  Ends in AgentsRead or a failure."""
+
+    agent_ids: tuple[str, ...]
+    subscription: int
+    after: str = ""
+    """The ID of an operation whose result had arrived before this read."""
+
+    longest_pause = 10.0
 
 
 @frozen(kw_only=True)
@@ -98,19 +111,33 @@ class Launch(Command):
     offer_ids: tuple[str, ...]
     tasks: tuple[Task, ...]
 
+    @property
+    def operations(self) -> list[ResourceOperation]:
+        """Return the operations that precede the launch."""
+        return [
+            ResourceOperation(kind, f"{task.id}@{self.offer_ids[0]}", resources)
+            for task in self.tasks
+            for kind, resources in (("RESERVE", task.reserve), ("CREATE", task.create))
+            if resources
+        ]
+
 
 @frozen(kw_only=True)
 class DestroyVolumes(Command):
     """ACCEPT `offer_ids` (all of one agent), destroy `volumes`, and unreserve `reserved`.
 
     This deletes the volumes' data, and is allowed only for members that are no longer in the
-    record.  Done means that the master accepted the call; the next offers show whether it was
-    carried out.
+    record.  Done means that the master accepted the call.  OperationUpdated reports the results.
     """
 
     offer_ids: tuple[str, ...]
     volumes: tuple[Resource, ...]
     reserved: tuple[Resource, ...]
+
+    @property
+    def operations(self) -> list[ResourceOperation]:
+        parts = (("DESTROY", self.volumes), ("UNRESERVE", self.reserved))
+        return [ResourceOperation(kind, self.offer_ids[0], part) for kind, part in parts if part]
 
 
 @frozen(kw_only=True)
@@ -150,6 +177,20 @@ class Reconcile(Command):
     """Ask for the state of `tasks`, as pairs of task ID and agent ID, or of all if it is empty."""
 
     tasks: tuple[tuple[str, str], ...]
+
+
+@frozen(kw_only=True)
+class AcknowledgeOperation(Command):
+    """Acknowledge an operation's result, once it is saved."""
+
+    status: OperationStatus
+
+
+@frozen(kw_only=True)
+class ReconcileOperations(Command):
+    """Ask for the state of `operations`, as pairs of operation ID and agent ID."""
+
+    operations: tuple[tuple[str, str], ...]
 
 
 @frozen(kw_only=True)
@@ -643,6 +684,8 @@ MESOS_CALLS = (
     Revive,
     Acknowledge,
     Reconcile,
+    AcknowledgeOperation,
+    ReconcileOperations,
     Kill,
     Shutdown,
     SendMessage,

@@ -35,8 +35,10 @@ from etcdmesos.etcd.members import (
     MemberList,
     OpenFiles,
 )
+from etcdmesos.mesos.machines import ListedAgent
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.offers import InverseOffer, MachineWindow, Offer
+from etcdmesos.mesos.operations import OperationStatus
 from etcdmesos.mesos.tasks import TaskStatus
 from etcdmesos.protocol.orders import UploadTarget
 from etcdmesos.statemachine.step import CommandDone as CommandDone
@@ -224,6 +226,26 @@ class MasterStateRead(Event):
     """The subscription given in the command; answers for an earlier one are ignored."""
     agents_only: bool = False
     """Whether only the agents were read, so that `state` says nothing about frameworks."""
+
+
+@frozen(kw_only=True)
+class AgentsRead(Event):
+    """The answer to ReadAgents, whose fields it repeats.  `agents` has the connected ones."""
+
+    ends = c.ReadAgents
+    agent_ids: tuple[str, ...]
+    subscription: int
+    after: str
+    agents: tuple[ListedAgent, ...]
+    master_time: float
+    """The Unix time on the master's clock, or 0 if that is unknown."""
+
+
+@frozen(kw_only=True)
+class OperationUpdated(Event):
+    """Mesos reports the state of a RESERVE, CREATE, DESTROY or UNRESERVE."""
+
+    status: OperationStatus
 
 
 @frozen(kw_only=True)

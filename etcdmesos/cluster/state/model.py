@@ -14,6 +14,7 @@ from attrs import evolve, field, frozen
 
 from etcdmesos.change_log.model import Follower
 from etcdmesos.cluster.reason import Reason
+from etcdmesos.cluster.state.agents import AgentView
 from etcdmesos.cluster.state.availability import Availability
 from etcdmesos.cluster.state.backups import BackupView, CheckView, DrillView, EndingsView
 from etcdmesos.cluster.state.bootstrap import BootstrapView
@@ -161,6 +162,10 @@ class MesosLink:
     """How often the agents were read for the member that the cluster lacks."""
     withheld_agents: Mapping[str, str] = {}
     """Why the master does not offer an agent, by agent ID, as of the last read of either kind."""
+    agents: Mapping[str, AgentView] = {}
+    """The agents that were recently read because of an operation, by agent ID."""
+    ask_operations_at: float = 0.0
+    """The earliest time to ask about operations that have no result."""
     suppressed: bool | None = False
     """Whether the master sends no offers.  None means unknown, for example after a failed call."""
     suppress_at: float = 0.0

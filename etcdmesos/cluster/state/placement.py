@@ -10,7 +10,7 @@ from attrs import frozen
 
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state.settings import Settings
-from etcdmesos.mesos.resources import Resource
+from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.statemachine.asking import exponential_backoff
 
 
@@ -33,6 +33,10 @@ class Placement:
     executor_resources: tuple[Resource, ...]
     volume: Resource | None = None
     """This is the member's volume or the disk to create it on, or None for data in the sandbox."""
+
+    @property
+    def creates_volume(self) -> bool:
+        return self.volume is not None and not volume_id(self.volume)
 
 
 class ShortageKind(enum.Enum):

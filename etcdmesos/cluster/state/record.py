@@ -533,8 +533,8 @@ class Record:
     protections: Protections = UNPROTECTED
     """The strongest protections of any active scheduler since an operator accepted weaker ones."""
     extensions: Mapping[str, Any] = field(default={}, hash=False)
-    """JSON values that later versions add for information.  A scheduler preserves the keys that it
-    does not know, so nothing that it must obey belongs here."""
+    """JSON values that later versions add.  A scheduler preserves the keys that it does not know,
+    so only what an older one may ignore belongs here."""
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name, or None."""

@@ -88,6 +88,8 @@ reasons:
   volume_doubtful: >-
     Mesos would empty the whole disk.  Correct the mounts, or save the files and [destroy the volume
     yourself](guide/runbooks.md#a-disk-has-another-owners-data)
+  agent_needs_restart: >-
+    [Restart the agent's process](guide/mesos.md#when-an-agent-registers-again), which leaves its tasks running
   data_takes_room: >-
     Add an agent, or wait until the time in the message.  If you do not need [the writes that it may
     contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the

@@ -6,6 +6,7 @@ an operator should read them.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from etcdmesos.cluster.agent_operations import agent_wait_reasons
 from etcdmesos.cluster.defrag.running import current_defrag_step
 from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings
 from etcdmesos.cluster.health.availability import (
@@ -90,8 +91,9 @@ def why(model: Model, now: float) -> str:
 def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     """Return the reasons why the scheduler is in its current phase.
 
-    Expired certificates, kept data that leaves no room, and doubtful volumes are added in any
-    phase.  A warning about the agents' disks follows any advice to restore or to start empty.
+    Expired certificates, blocked agents, kept data that leaves no room, and doubtful volumes are
+    added in any phase.  A warning about the agents' disks follows any advice to restore or to start
+    empty.
     """
     phase_reasons = tuple(_REASONS_BY_PHASE[model.phase](model, now))
     if not phase_reasons:
@@ -102,7 +104,8 @@ def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     has_no_cluster = model.phase in ("recovering", "bootstrapping", "lost")
     if has_no_cluster and any(way in str(r) for r in phase_reasons for way in _WAYS_TO_START_OVER):
         phase_reasons += (newer_data_warning(model),)
-    return (*phase_reasons, *kept_data_reasons(model, now), *doubtful_volume_warnings(model.record))
+    phase_reasons += (*agent_wait_reasons(model, now), *kept_data_reasons(model, now))
+    return (*phase_reasons, *doubtful_volume_warnings(model.record))
 
 
 def describe_standby(model: Model) -> str:

@@ -5,12 +5,14 @@ import threading
 from typing import Any
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.adapters.mesos.connection import Limits
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.cluster.state.commands import (
     AcceptInverseOffers,
     Acknowledge,
+    AcknowledgeOperation,
     Command,
     Decline,
     DestroyVolumes,
@@ -18,6 +20,7 @@ from etcdmesos.cluster.state.commands import (
     Launch,
     ProbeMember,
     Reconcile,
+    ReconcileOperations,
     Revive,
     SendMessage,
     Shutdown,
@@ -26,6 +29,7 @@ from etcdmesos.cluster.state.commands import (
     Teardown,
 )
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, CommandUnknown, Subscribed
+from etcdmesos.mesos.operations import OperationStatus
 from etcdmesos.mesos.tasks import TaskState, TaskStatus, task_info
 from tests.adapters.mesos.conftest import Posted, SchedulerFactory
 from tests.adapters.mesos.samples import TASK
@@ -40,6 +44,7 @@ TASK_ID, AGENT_ID, EXECUTOR_ID = (
     {"value": "etcd-1"},
 )
 OFFER_IDS = [{"value": "o-1"}, {"value": "o-2"}]
+OPERATION = {"operation_id": {"value": "destroy-o-1"}, "agent_id": AGENT_ID}
 CPU = TASK.resources[0].to_json()
 SHORT_CALL_TIMEOUT = Limits(call_seconds=0.3)
 
@@ -64,9 +69,14 @@ CALLS: list[tuple[Command, str, dict[str, Any]]] = [
             "accept": {
                 "offer_ids": OFFER_IDS,
                 "operations": [
-                    {"type": "DESTROY", "destroy": {"volumes": [CPU]}},
+                    {
+                        "type": "DESTROY",
+                        "id": {"value": "destroy-o-1"},
+                        "destroy": {"volumes": [CPU]},
+                    },
                     {
                         "type": "UNRESERVE",
+                        "id": {"value": "unreserve-o-1"},
                         "unreserve": {"resources": [CPU]},
                     },
                 ],
@@ -83,6 +93,20 @@ CALLS: list[tuple[Command, str, dict[str, Any]]] = [
         AcceptInverseOffers(offer_ids=("o-1", "o-2")),
         "ACCEPT_INVERSE_OFFERS",
         {"accept_inverse_offers": {"inverse_offer_ids": OFFER_IDS}},
+    ),
+    (
+        AcknowledgeOperation(
+            status=OperationStatus(
+                id="destroy-o-1", state="OPERATION_FINISHED", agent_id="agent-1", uuid=STATUS.uuid
+            )
+        ),
+        "ACKNOWLEDGE_OPERATION_STATUS",
+        {"acknowledge_operation_status": {**OPERATION, "uuid": STATUS.uuid}},
+    ),
+    (
+        ReconcileOperations(operations=(("destroy-o-1", "agent-1"),)),
+        "RECONCILE_OPERATIONS",
+        {"reconcile_operations": {"operations": [OPERATION]}},
     ),
     (Suppress(), "SUPPRESS", {}),
     (Revive(), "REVIVE", {}),
@@ -322,3 +346,16 @@ def test_submitting_a_call_returns_before_the_master_responds(
     assert [type(event) for event in posted.all] == [Subscribed]
     may_respond.set()
     posted.next(CommandDone)
+
+
+def test_the_operations_before_a_launch_have_ids(
+    master: ScriptedMaster, subscribed: MesosScheduler
+) -> None:
+    task = evolve(TASK, reserve=TASK.resources, create=TASK.resources)
+    subscribed.submit(Launch(offer_ids=("o-1",), tasks=(task,)))
+    operations = master.wait_for("ACCEPT").message["accept"]["operations"]
+    assert [(each["type"], each.get("id", {}).get("value")) for each in operations] == [
+        ("RESERVE", "reserve-etcd-1.1@o-1"),
+        ("CREATE", "create-etcd-1.1@o-1"),
+        ("LAUNCH", None),
+    ]

@@ -22,11 +22,13 @@ from etcdmesos.cluster.state.events import (
     InverseOffersReceived,
     OfferRescinded,
     OffersReceived,
+    OperationUpdated,
     Subscribed,
     TaskUpdated,
 )
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.offers import Unavailability
+from etcdmesos.mesos.operations import OperationStatus
 from etcdmesos.mesos.tasks import TaskState
 from tests.adapters.mesos.conftest import Posted, SchedulerFactory
 from tests.adapters.mesos.scripted_master import (
@@ -133,16 +135,16 @@ def test_oversized_messages_are_truncated_and_oversized_data_is_dropped(
     assert len(posted.next(FrameworkRefused).message) == 2000
 
 
-def test_an_operation_status_update_is_acknowledged(
+def test_an_operations_status_is_posted(
     master: ScriptedMaster, new_scheduler: SchedulerFactory, posted: Posted
 ) -> None:
-    """Otherwise Mesos would resend it forever, and never report the agent as drained."""
     ids = {"operation_id": {"value": "reserve-t-1"}, "agent_id": {"value": "agent-1"}}
     status = {**ids, "state": "OPERATION_FINISHED", "uuid": {"value": STATUS["uuid"]}}
     event = {"type": "UPDATE_OPERATION_STATUS", "update_operation_status": {"status": status}}
     subscribe_to(master, new_scheduler, posted, event)
-    call = master.wait_for("ACKNOWLEDGE_OPERATION_STATUS").message
-    assert call["acknowledge_operation_status"] == {**ids, "uuid": STATUS["uuid"]}
+    assert posted.next(OperationUpdated).status == OperationStatus(
+        id="reserve-t-1", state="OPERATION_FINISHED", agent_id="agent-1", uuid=STATUS["uuid"]
+    )
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ import pytest
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.master_reading import StateLimits
 from etcdmesos.adapters.mesos.state_reader import MasterStateReader
-from etcdmesos.cluster.state.commands import ReadMasterState
-from etcdmesos.cluster.state.events import CommandFailed, MasterStateRead
+from etcdmesos.cluster.state.commands import ReadAgents, ReadMasterState
+from etcdmesos.cluster.state.events import AgentsRead, CommandFailed, MasterStateRead
 from tests.adapters.mesos.conftest import Posted
 from tests.adapters.mesos.scripted_master import Peer, Script, ScriptedMaster
 
@@ -218,3 +218,19 @@ def test_the_agents_are_read_without_the_tasks_if_the_master_has_a_path_for_that
     event = posted.next(MasterStateRead)
     assert (event.agents_only, event.state.withheld) == (True, {"S0": "GPUs"})
     assert requested_paths(master) == requests
+
+
+def test_agents_are_read_one_by_one_with_the_masters_time(
+    master: ScriptedMaster, new_reader: ReaderFactory, posted: Posted
+) -> None:
+    """S1 is disconnected, and the master does not know S2."""
+    agents = [
+        {"id": "S0", "hostname": "a", "reregistered_time": 946684790.5},
+        {"id": "S1", "hostname": "b", "active": False},
+    ]
+    body = json.dumps({"slaves": agents}).encode()
+    master.on_get = lambda peer: peer.answer("200 OK", body, "Date: Sat, 01 Jan 2000 00:00:00 GMT")
+    new_reader().submit(ReadAgents(agent_ids=("S0", "S1", "S2"), subscription=1))
+    event = posted.next(AgentsRead)
+    assert [(a.id, event.master_time - a.reregistered_at) for a in event.agents] == [("S0", 9.5)]
+    assert requested_paths(master) == [f"/slaves?slave_id=S{number}" for number in range(3)]

@@ -1,7 +1,4 @@
-"""Translation between the scheduler's commands and events and the v1 API, as in the real adapter.
-
-Operations have no IDs.  Their outcome shows in the status of the task that is launched after them.
-"""
+"""Translates the scheduler's commands and events to and from the v1 API, as its adapter does."""
 
 import base64
 from collections.abc import Iterable, Sequence
@@ -10,7 +7,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import offer_operations
+from etcdmesos.mesos.operations import OperationStatus, operation_reference
 from etcdmesos.mesos.tasks import TaskStatus, task_info
 
 NO_FILTER = {"refuse_seconds": 0.0}
@@ -20,24 +17,19 @@ def to_api_call(command: c.Command, framework_id: str) -> Json:
     """Return the v1 API call for a scheduler's command."""
     match command:
         case c.Launch(offer_ids=offer_ids, tasks=tasks):
-            preparations = [
-                operation
-                for task in tasks
-                for operation in (
-                    *offer_operations("RESERVE", "resources", task.reserve),
-                    *offer_operations("CREATE", "volumes", task.create),
-                )
-            ]
+            preparations = [operation.to_json() for operation in command.operations]
             infos = [task_info(task, framework_id) for task in tasks]
             launch = {"type": "LAUNCH", "launch": {"task_infos": infos}}
             filters = NO_FILTER if preparations else {}
             return _accept(offer_ids, [*preparations, launch], filters)
-        case c.DestroyVolumes(offer_ids=offer_ids, volumes=volumes, reserved=reserved):
-            operations = [
-                *offer_operations("DESTROY", "volumes", volumes),
-                *offer_operations("UNRESERVE", "resources", reserved),
-            ]
-            return _accept(offer_ids, operations, NO_FILTER)
+        case c.DestroyVolumes(offer_ids=offer_ids):
+            return _accept(offer_ids, [each.to_json() for each in command.operations], NO_FILTER)
+        case c.AcknowledgeOperation(status=result):
+            reference = operation_reference(result.id, result.agent_id)
+            return _call("ACKNOWLEDGE_OPERATION_STATUS", {**reference, "uuid": result.uuid})
+        case c.ReconcileOperations(operations=operations):
+            references = [operation_reference(*ids) for ids in operations]
+            return _call("RECONCILE_OPERATIONS", {"operations": references})
         case c.Decline(offer_ids=offer_ids, refuse_seconds=seconds):
             filters = {"refuse_seconds": seconds}
             return _call("DECLINE", {"offer_ids": _ids(offer_ids), "filters": filters})
@@ -107,6 +99,8 @@ def to_scheduler_event(event: JsonView) -> e.Event | None:
             return e.OfferRescinded(offer_id=body["offer_id"]["value"])
         case "UPDATE":
             return e.TaskUpdated(status=TaskStatus.from_json(body["status"]))
+        case "UPDATE_OPERATION_STATUS":
+            return e.OperationUpdated(status=OperationStatus.from_json(body["status"]))
         case "MESSAGE":
             return e.ExecutorSaid(
                 agent_id=body["agent_id"]["value"],

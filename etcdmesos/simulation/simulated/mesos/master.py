@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from attrs import frozen
+from attrs import asdict, frozen
 
 from etcdmesos.cluster.state import commands
 from etcdmesos.cluster.state.commands import Launch
+from etcdmesos.cluster.state.events import AgentsRead
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.embedded.state_endpoint import slave_full
 from etcdmesos.local_mesos.model import master, records
@@ -16,6 +17,7 @@ from etcdmesos.local_mesos.model.messages import ExecutorToFramework, RegisterSl
 from etcdmesos.local_mesos.model.process import Json, JsonView, Stream
 from etcdmesos.local_mesos.model.records import AgentRecord, Framework
 from etcdmesos.local_mesos.model.tasks import Task
+from etcdmesos.mesos.machines import parse_agent
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.offers import MachineWindow
 from etcdmesos.mesos.possible_offers import only_volumes, possible_offer
@@ -151,6 +153,8 @@ class Master(master.Master):
         """Serve /state, SUBSCRIBE or another scheduler call.  A reply of None means accepted."""
         if isinstance(request, ReadState):
             exchange.reply(self.state(request.framework_name))
+        elif isinstance(request, commands.ReadAgents):
+            exchange.reply(self._read_agents(request))
         elif self.recovering:
             exchange.reply(Refused(503, "Master has not finished recovery"))
         elif isinstance(request, SubscribeCall):
@@ -249,6 +253,12 @@ class Master(master.Master):
             ),
             agents_due_at=master_records.start_time + self.settings.reregister_timeout,
         ).without_overdue_agents(self.clock.now)
+
+    def _read_agents(self, command: commands.ReadAgents) -> AgentsRead:
+        known = (agent for agent in self.records.agents.values() if agent.id in command.agent_ids)
+        listed = (parse_agent(slave_full(self.records, a), is_registered=True) for a in known)
+        agents = tuple(agent for agent in listed if agent.connected)
+        return AgentsRead(**asdict(command), agents=agents, master_time=self.clock.now // 1)
 
     def listed_frameworks(self, name: str) -> tuple[ListedFramework, ...]:
         """Return the frameworks with this name that /state lists."""

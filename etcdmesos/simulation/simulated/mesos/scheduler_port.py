@@ -156,6 +156,7 @@ class SchedulerPort:
     carries_out: tuple[type, ...] = (
         *c.MESOS_CALLS,
         c.ReadMasterState,
+        c.ReadAgents,
         c.ReadMaintenance,
         c.ReadLastWords,
         c.ListSandbox,
@@ -177,7 +178,7 @@ class SchedulerPort:
 
     def submit(self, command: c.Command, /) -> None:
         """Start a read at once, or queue any other command.  The outcome is posted as an event."""
-        if isinstance(command, c.ReadMasterState):
+        if isinstance(command, c.ReadMasterState | c.ReadAgents):
             self._read_state(command)
             return
         if isinstance(command, c.ReadMaintenance):
@@ -276,8 +277,8 @@ class SchedulerPort:
 
     # The state
 
-    def _read_state(self, command: c.ReadMasterState) -> None:
-        request = ReadState(self._info.name)
+    def _read_state(self, command: c.ReadMasterState | c.ReadAgents) -> None:
+        request = command if isinstance(command, c.ReadAgents) else ReadState(self._info.name)
         self._network.call(
             self._endpoint,
             MASTER,
@@ -286,10 +287,12 @@ class SchedulerPort:
             lambda response: self._on_state_response(command, response),
         )
 
-    def _on_state_response(self, command: c.ReadMasterState, response: Any) -> None:
+    def _on_state_response(self, command: c.Command, response: Any) -> None:
         if self._closed:
             return
-        if isinstance(response, MasterState):
+        if isinstance(response, e.AgentsRead):
+            self._post(response)
+        elif isinstance(response, MasterState) and isinstance(command, c.ReadMasterState):
             event = e.MasterStateRead(
                 state=evolve(response, frameworks=()) if command.agents_only else response,
                 subscription=command.subscription,

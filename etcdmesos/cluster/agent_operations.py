@@ -1,0 +1,179 @@
+"""This planner sends RESERVE, CREATE, DESTROY and UNRESERVE only when they cannot abort Mesos.
+
+An agent repeats its registration until it hears the answer, and each time the master overwrites its
+list of the agent's resources.  The master then forgets operations that the agent has yet to apply,
+and a later operation on the same resources aborts one of the two.  So an agent gets operations only
+after it has settled, and no further ones until the master's list agrees with their results.
+"""
+
+import math
+from collections.abc import Iterable, Iterator
+
+from attrs import evolve
+
+from etcdmesos.cluster.queries.agents import FRESH_SECONDS, blocked_agents, may_operate
+from etcdmesos.cluster.reason import Code, Reason
+from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.agents import (
+    AgentView,
+    OpenOperation,
+    open_operations,
+    with_open_operations,
+)
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.placement import Placement
+from etcdmesos.errors import InvariantBroken
+from etcdmesos.mesos import operations as mesos
+from etcdmesos.mesos.offers import Offer
+from etcdmesos.statemachine.context import event_of
+
+SETTLE_SECONDS = 70.0
+"""An agent that hears no answer registers again within 60 s."""
+ASK_SECONDS = 10.0
+"""The master is asked this often about an open operation."""
+REMEMBER_SECONDS = 600.0
+MAX_REGISTERING = 10
+"""No more agents are read while this many are registering, as all are after a master failover."""
+
+
+def check_agents(context: Context, places: Iterable[Placement | Offer]) -> tuple[Context, bool]:
+    """Read the agents if that is needed.  Return the context, and whether operations must wait.
+
+    A placement needs operations only if it creates a volume.
+    """
+    model, now = context.model, context.now
+    wanted = tuple(sorted({p.agent_id for p in places if isinstance(p, Offer) or p.creates_volume}))
+    if all(may_operate(model, agent_id, now) for agent_id in wanted):
+        return context, False
+    registering = sum(now < view.settled_at for view in model.mesos.agents.values())
+    if registering < MAX_REGISTERING and blocked_agents(model, now).isdisjoint(wanted):
+        context = context.ask(_read(model, wanted), every=FRESH_SECONDS)
+    return context, True
+
+
+def _read(model: Model, agent_ids: tuple[str, ...], after: str = "") -> c.ReadAgents:
+    subscription = model.mesos.subscription_number
+    return c.ReadAgents(agent_ids=agent_ids, subscription=subscription, after=after)
+
+
+def send_accept(context: Context, agent_id: str, command: c.Launch | c.DestroyVolumes) -> Context:
+    """Send `command` after its operations are saved.  If it has any, call `check_agents` first."""
+    model = context.model
+    if not command.operations:
+        return context.emit(command)
+    if not may_operate(model, agent_id, context.now):
+        raise InvariantBroken(f"an operation would be sent to the unsettled agent {agent_id}")
+    agent = model.mesos.agents[agent_id].listed
+    amount = mesos.claimed_amount(agent.reserved, model.record.installation_id)
+    operations = open_operations(model.record)
+    for operation in command.operations:
+        amount += operation.change
+        operations.append(
+            OpenOperation(
+                id=operation.id,
+                agent_id=agent_id,
+                hostname=agent.hostname,
+                reregistered_at=agent.reregistered_at,
+                amount_after=round(amount, 3),
+            )
+        )
+    link = evolve(model.mesos, ask_operations_at=context.now + ASK_SECONDS)
+    return _save(context, operations).update(mesos=link).emit(command)
+
+
+def _save(context: Context, operations: Iterable[OpenOperation]) -> Context:
+    return context.update(record=with_open_operations(context.model.record, operations))
+
+
+def plan_operations(context: Context) -> Context:
+    """Read each agent whose operations all have a result, or that has long reported none."""
+    model = context.model
+    operations = open_operations(model.record)
+    if not operations or not model.may_change_record:
+        return context
+    unanswered = {operation.agent_id for operation in operations if not operation.applied}
+    for agent_id, last in {operation.agent_id: operation for operation in operations}.items():
+        if agent_id not in unanswered:
+            context = context.ask(_read(model, (agent_id,), after=last.id), every=ASK_SECONDS)
+        elif context.now < model.mesos.ask_operations_at:
+            context = context.wake_by(model.mesos.ask_operations_at)
+        else:
+            context = context.ask(_read(model, (agent_id,)), every=ASK_SECONDS)
+    return context
+
+
+def handle_operation_updated(context: Context) -> Context:
+    """Save an operation's result, and then acknowledge it.  Until then, its agent repeats it."""
+    status = event_of(context, e.OperationUpdated).status
+    if not context.model.may_change_record:
+        return context
+    operations = open_operations(context.model.record)
+    if status.state == mesos.APPLIED:
+        operations = [evolve(o, applied=True) if o.id == status.id else o for o in operations]
+    elif status.state in (*mesos.REFUSED, *mesos.UNKNOWN):
+        operations = [o for o in operations if o.id != status.id or o.applied]
+    context = _save(context, operations)
+    return context.emit(c.AcknowledgeOperation(status=status)) if status.uuid else context
+
+
+def handle_agents_read(context: Context) -> Context:
+    """Note when each agent has settled, and follow up on its open operations."""
+    event = event_of(context, e.AgentsRead)
+    link, now = context.model.mesos, context.now
+    if not link.subscribed or event.subscription != link.subscription_number:
+        return context
+    views = {
+        agent_id: view
+        for agent_id, view in link.agents.items()
+        if agent_id not in event.agent_ids and now < view.read_at + REMEMBER_SECONDS
+    }
+    for agent in event.agents:
+        age = max(0.0, event.master_time - agent.reregistered_at)
+        settled_at = now + SETTLE_SECONDS - age if agent.reregistered_at else -math.inf
+        earlier = link.agents.get(agent.id)
+        if earlier is not None and earlier.listed.reregistered_at == agent.reregistered_at:
+            settled_at = min(settled_at, earlier.settled_at)
+        views[agent.id] = AgentView(listed=agent, read_at=now, settled_at=settled_at)
+    context = context.update(mesos=evolve(link, agents=views))
+    if not context.model.may_change_record:
+        return context
+    # A master learns of earlier operations only once their agent has heard from it.
+    unanswered = tuple(
+        (o.id, o.agent_id)
+        for o in open_operations(context.model.record)
+        if o.agent_id in event.agent_ids and not o.applied and now >= link.ask_operations_at
+        if o.agent_id not in views or now >= views[o.agent_id].settled_at
+    )
+    if unanswered:
+        return context.emit(c.ReconcileOperations(operations=unanswered))
+    return _compare_with_master(context, event.after)
+
+
+def _compare_with_master(context: Context, operation_id: str) -> Context:
+    """Close an agent's operations, of which this is the last, unless the master forgot them."""
+    model = context.model
+    operations = open_operations(model.record)
+    last = next((operation for operation in operations if operation.id == operation_id), None)
+    if last is None:
+        return context
+    others = [operation for operation in operations if operation.agent_id != last.agent_id]
+    view = model.mesos.agents.get(last.agent_id)
+    # A registration that follows the result tells the master the truth.
+    if view is None:
+        return _save(context, others)
+    registered_since = view.listed.reregistered_at != last.reregistered_at
+    may_be_wrong = not registered_since if last.forgotten else registered_since
+    amount = mesos.claimed_amount(view.listed.reserved, model.record.installation_id)
+    if may_be_wrong and round(amount, 3) != last.amount_after:
+        others.append(evolve(last, forgotten=True, reregistered_at=view.listed.reregistered_at))
+    return _save(context, others)
+
+
+def agent_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
+    """Yield the agents that must be restarted, and those that are still registering."""
+    for operation in open_operations(model.record):
+        if operation.forgotten:
+            yield Reason(Code.AGENT_NEEDS_RESTART, hostname=operation.hostname)
+    if hosts := [v.listed.hostname for v in model.mesos.agents.values() if now < v.settled_at]:
+        yield Reason(Code.AGENTS_REGISTERING, hosts=tuple(sorted(hosts)))

@@ -1,0 +1,48 @@
+"""What the scheduler knows of agents' registrations, and of the operations that it has sent."""
+
+from collections.abc import Iterable
+
+from attrs import asdict, evolve, frozen
+
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.mesos.machines import ListedAgent
+
+_KEY = "operations"
+
+
+@frozen(kw_only=True)
+class AgentView:
+    """A connected agent, as the master listed it at `read_at`."""
+
+    listed: ListedAgent
+    read_at: float
+    settled_at: float
+    """From this time on, the agent has stopped repeating its registration."""
+
+
+@frozen(kw_only=True)
+class OpenOperation:
+    """A RESERVE, CREATE, DESTROY or UNRESERVE on which master and agent may not agree yet."""
+
+    id: str
+    agent_id: str
+    hostname: str
+    reregistered_at: float
+    """The agent's last registration before the operation was sent, or was found `forgotten`."""
+    amount_after: float
+    """The agent's `claimed_amount` once it has applied the operation."""
+    applied: bool = False
+    forgotten: bool = False
+    """Whether the master lists the agent's resources as if it had not applied the operation."""
+
+
+def open_operations(record: Record) -> list[OpenOperation]:
+    """Return the open operations in the order in which they were sent."""
+    return [OpenOperation(**fields) for fields in record.extensions.get(_KEY, ())]
+
+
+def with_open_operations(record: Record, operations: Iterable[OpenOperation]) -> Record:
+    extensions = {**record.extensions, _KEY: list(map(asdict, operations))}
+    if not extensions[_KEY]:
+        del extensions[_KEY]
+    return record if extensions == record.extensions else evolve(record, extensions=extensions)
