@@ -44,6 +44,7 @@ __all__ = [
     "LossAccepted",
     "MasterCallExecuted",
     "MembersChanged",
+    "MesosAborted",
     "ProxyAwaited",
     "ProxyServed",
     "RecordReplaced",
@@ -124,6 +125,14 @@ class MountDiskUsed(Fact):
     emptied: bool = False
     guessed: bool = False
     """Whether the volume is for an existing member that never had this mount point."""
+
+
+@frozen(kw_only=True)
+class MesosAborted(Fact):
+    """A fatal check has ended the Mesos master or an agent."""
+
+    daemon: str
+    reason: str
 
 
 @frozen(kw_only=True)

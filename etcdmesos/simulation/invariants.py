@@ -152,7 +152,8 @@ class Invariant(enum.Enum):
     LOSSES_SHOWN = "The operator is told of every acknowledged write that the cluster has lost."
     ONE_CLUSTER = """One cluster serves. A replaced cluster accepts writes only if the operator took
         that risk by a policy or a command, and not once faults have stopped."""
-    OTHERS = "Nothing that belongs to another framework is deleted or written to."
+    OTHERS = """Nothing that belongs to another framework is deleted or written to. Nothing we send
+        aborts a Mesos master or agent."""
 
     def __init__(self, text: str) -> None:
         self.position = len(type(self).__members__) + 1

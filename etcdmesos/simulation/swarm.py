@@ -73,6 +73,8 @@ MAINTENANCE_SHARE = 0.1
 VOLUME_SHARE = 0.15
 VOLUME_SIZES_MIB = (1024.0, 4096.0)
 """With one member per agent, an agent has space for only one volume of the larger size."""
+DEAF_SHARE = 0.3
+"""The share of the worlds with volumes in which registering agents do not hear the master."""
 STATIC_SHARE = 0.5
 """The share of the worlds with volumes in which agents may have static reservations."""
 STATIC_RESERVATIONS = ("cpus mem disk ports", "cpus mem disk ports", "disk", "cpus mem", "")
@@ -304,7 +306,8 @@ def draw_world(
     options = _with_disasters(options, disasters) if disasters else options
     # Size and load make members seem slow, so they are left out together with gray failures.
     options = _with_load(options) if groups["gray"] else options
-    return _with_static_reservations(_with_dead_end(options, groups["dead_ends"]))
+    options = _with_dead_end(options, groups["dead_ends"])
+    return _with_static_reservations(_with_deaf_agents(options, groups["deaf"]))
 
 
 def allows(options: Options, group: str) -> bool:
@@ -372,6 +375,15 @@ def _with_dead_end(options: Options, fault_names: list[str]) -> Options:
         keeps_sandboxes=True,
         operator=True,
     )
+
+
+def _with_deaf_agents(options: Options, fault_names: list[str]) -> Options:
+    """Give these faults a third of the weight in some worlds with volumes."""
+    drawn = _draw_group(options.seed, "deaf", DEAF_SHARE, fault_names)
+    if not (drawn and options.volume_size and options.faults):
+        return options
+    weight = sum(options.faults.values()) / 2 / len(drawn)
+    return evolve(options, faults={**options.faults, **dict.fromkeys(drawn, weight)})
 
 
 def _with_static_reservations(options: Options) -> Options:

@@ -17,7 +17,7 @@ from etcdmesos.simulation.accidents import Fault
 from etcdmesos.simulation.engine.channel import Channels
 from etcdmesos.simulation.engine.clock import ProcessClock
 from etcdmesos.simulation.engine.virtual_world import VirtualWorld
-from etcdmesos.simulation.facts import Fact
+from etcdmesos.simulation.facts import Fact, MesosAborted
 from etcdmesos.simulation.faults.disasters import count_disasters
 from etcdmesos.simulation.judging import Judge, not_run
 from etcdmesos.simulation.observers.narrator import Narrator
@@ -118,13 +118,8 @@ class World(VirtualWorld):
                 ping_timeout=options.ping_timeout,
             ),
         )
-        self.mesos.on_call = self.observer.on_master_call
         self.mesos.registry.frameworks_hidden = options.neighbour and options.frameworks_hidden
-        # Tell the observer whenever a copy of etcd's data is deleted, or lost with its agent.
-        for disk in self.mesos.disks.values():
-            disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
-            disk.delete = self.executors.delete_sandbox
-        self.mesos.on_gone = self.observer.copies.on_agent_gone
+        self._observe_mesos()
         self.records = RecordHistory(self)
         zookeeper_random = self.apart("zookeeper")
         self.zookeeper = ZooKeeper(self.network, zookeeper_random, self.records.on_znode_written)
@@ -142,6 +137,15 @@ class World(VirtualWorld):
         self.disk_neighbour = DiskNeighbour(self) if options.mount_disks else None
         self.outsiders = ExternalMembers(self, options.outsiders) if options.outsiders else None
         self.proxy = ProxyHost(self) if options.proxy else None
+
+    def _observe_mesos(self) -> None:
+        self.mesos.on_call = self.observer.on_master_call
+        self.mesos.on_abort = lambda name, why: self.see(MesosAborted(daemon=name, reason=why))
+        # Tell the observer whenever a copy of etcd's data is deleted, or lost with its agent.
+        for disk in self.mesos.disks.values():
+            disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
+            disk.delete = self.executors.delete_sandbox
+        self.mesos.on_gone = self.observer.copies.on_agent_gone
 
     def _backup_storage(self) -> Storage | None:
         """Create the simulated backup target, or return None if backups are disabled."""

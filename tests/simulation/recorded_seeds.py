@@ -26,11 +26,11 @@ def read_seeds() -> dict[str, int]:
 def options_for_recorded_seed(seed: int) -> Options:
     """Return the options of `seed` without the features that would shift its timing.
 
-    With comparisons, the change log, disasters, a proxy, gray failures, applied settings or static
-    reservations, the world would not show what its seed was recorded for.
+    With comparisons, the change log, disasters, a proxy, gray failures, applied settings, deaf
+    agents or static reservations, the world would not show what its seed was recorded for.
     """
     excluded_groups = ("damage", "change_log", "disasters", "dead_ends", "proxy", "gray")
-    excluded_groups += ("settings", "unreported")
+    excluded_groups += ("settings", "unreported", "deaf")
     faults = [name for name, kind in registered().items() if kind.group not in excluded_groups]
     return evolve(
         draw_world(seed, faults),

@@ -275,15 +275,10 @@ class Agent(agent.Agent):
         disk: AgentDisk,
         containerizer: Containerizer,
         master: str,
-        on_abort: Callable[[], None],
     ) -> None:
-        """Create the agent.  On a crash it calls `on_abort`, which must then call `stop`.
-
-        `disk` is the state that survives its restarts, and `master` is the master's host:port.
-        """
+        """`disk` is the state that survives restarts, and `master` is the master's host:port."""
         super().__init__(clock, random, settings, disk, containerizer)
         self._containerizer = containerizer
-        self._on_abort = on_abort
         self._endpoints = Endpoints("/slave(1)")
         self._endpoints.intercept = self._reject_while_recovering
         self._endpoints.add("/api/v1/executor", self._executor_call)
@@ -331,11 +326,6 @@ class Agent(agent.Agent):
             self.disconnect()
         else:
             self._watch_pings()
-
-    def abort(self) -> None:
-        """Crash without sending the response that is in progress."""
-        self.pause()
-        self._on_abort()
 
     def _reject_while_recovering(self, path: str, _request: Request) -> Response | None:
         if self.recovering and path not in ("/health", "/api/v1/executor"):

@@ -5,8 +5,9 @@ This module assembles the daemons, and kills, partitions and restarts them for t
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -105,7 +106,7 @@ class EmbeddedMesos:
         )
 
     def _new_master(self) -> Master:
-        return Master(
+        master = Master(
             self._clock,
             self._random,
             self.options.master_settings(),
@@ -115,6 +116,8 @@ class EmbeddedMesos:
             str(self.work_dir / "master"),
             self.disturbances,
         )
+        master.on_abort = partial(self._on_abort, "the master", master.stop)
+        return master
 
     @property
     def master(self) -> str:
@@ -173,8 +176,8 @@ class EmbeddedMesos:
             machine.disk,
             machine.containerizer,
             self.master,
-            on_abort=lambda: self._on_agent_aborted(name),
         )
+        machine.agent.on_abort = partial(self._on_abort, name, partial(self.kill_agent, name))
         await machine.agent.start()
 
     async def kill_agent(self, name: str) -> None:
@@ -184,10 +187,10 @@ class EmbeddedMesos:
         if agent is not None:
             await agent.stop()
 
-    def _on_agent_aborted(self, name: str) -> None:
-        """Kill an agent that crashed on an update's invalid UUID, and log what Mesos would."""
-        _log.error("%s aborted: Try::get() but state == ERROR: Not a valid UUID", name)
-        kill_task = asyncio.create_task(self.kill_agent(name))
+    def _on_abort(self, name: str, kill: Callable[[], Coroutine[Any, Any, None]], why: str) -> None:
+        """Kill a daemon whose fatal check has failed."""
+        _log.error("%s aborted: %s", name, why)
+        kill_task = asyncio.create_task(kill())
         self._kill_tasks.add(kill_task)
         kill_task.add_done_callback(self._kill_tasks.discard)
 

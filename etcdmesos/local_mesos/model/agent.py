@@ -20,7 +20,7 @@ from etcdmesos.local_mesos.model.process import (
     Stream,
     Timer,
 )
-from etcdmesos.local_mesos.model.resources import volume_id_of
+from etcdmesos.local_mesos.model.resources import summary, volume_id_of
 from etcdmesos.local_mesos.model.tasks import AgentDisk, Executor, Machine, Termination
 
 
@@ -115,10 +115,6 @@ class Agent(Daemon):
                 # A pending shutdown is not checkpointed.  The executor may still exit by itself.
                 executor.phase = "registering"
 
-    def abort(self) -> None:
-        """Crash, as Mesos does after a failed assertion."""
-        self.kill()
-
     def leave_cluster(self) -> None:
         """Give up the agent ID, destroy all executors without reporting their tasks, and exit."""
         self.disk.agent_id = ""
@@ -154,16 +150,19 @@ class Agent(Daemon):
             self.register(delay)
 
     def _attempt_registration(self) -> None:
-        """Send a registration on a new connection, and schedule a retry with backoff."""
-        stream = self._machine.connect()
-        if stream is not None:
-            if self._connection is not None:
-                self._connection.close()
-            self._connection = stream
-            stream.on_end = lambda: self.dispatch(self._on_connection_lost, stream)
-            stream.send(self._registration_message())
+        """Send a registration with the agent's present state, and schedule a retry with backoff."""
+        if self.master is not None:
+            return  # the answer arrived while the process was paused
+        stream = self._connection
+        if stream is None or stream.closed:
+            stream = self._connection = self._machine.connect()
         max_pause = self.settings.registration_backoff_max
         pause = min(max_pause, self.settings.registration_backoff * 2.0**self._attempts)
+        if stream is not None:
+            stream.on_end = lambda: self.dispatch(self._on_connection_lost, stream)
+            stream.send(self._registration_message())
+            # A generator of its own leaves the other random choices of a simulation unchanged.
+            pause = Random(self.clock.now).uniform(0.0, min(max_pause, 2 * pause))  # noqa: S311
         self._attempts += 1
         self._next_attempt = self.dispatch_after(pause, self._attempt_registration)
 
@@ -239,10 +238,13 @@ class Agent(Daemon):
             self.disconnect()
 
     def disconnect(self) -> None:
-        """Drop the connection to the master, pause status updates, and register again."""
+        """Drop any connection to the master, with its undelivered messages, and register again."""
         if self._connection is not None:
             self._connection.close()
-            self._connection = None
+            self.reregister()
+
+    def reregister(self) -> None:
+        """Pause status updates and register again, as after each election of a master."""
         self.master = None
         self.updates.paused = self._operations.paused = True
         self.register()
@@ -277,6 +279,9 @@ class Agent(Daemon):
 
     def _apply_operation(self, message: messages.ApplyOperation) -> None:
         """Apply a reservation or volume operation, and delete the data of destroyed volumes."""
+        if not self.disk.total.contains(message.before):
+            self.abort(f"the agent lacks what an operation converts: {summary(message.before)}")
+            return
         self.disk.total = self.disk.total - message.before + message.after
         for resource_key in message.before.scalars:
             if (
@@ -341,7 +346,7 @@ class ExecutorCalls:
         updates = [status for status in updates if "uuid" in status]
         if not all(is_valid_uuid(status["uuid"]) for status in updates):
             # Mesos does not validate these updates, and crashes on an invalid UUID.
-            self._agent.abort()
+            self._agent.abort("Try::get() but state == ERROR: Not a valid UUID")
             return
         if executor.stream is not None:
             executor.stream.close()

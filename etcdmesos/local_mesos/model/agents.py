@@ -76,7 +76,8 @@ class Agents:
                     agent.stream.close()
                     # Messages on the old connection are lost, including launches.
                     self._reconcile_tasks(agent, request, was_unreachable=False)
-                self._reconnect(agent, stream, request)
+                    self._rescind_offers(agent)
+                    self._reconnect(agent, stream, request)
                 self._confirm_registration(agent)
                 return
         for agent in same_host:
@@ -111,10 +112,8 @@ class Agents:
         agent.pid = request.pid
         agent.connected = True
         agent.unanswered_pings = 0
-        if agent.total != request.total:
-            # The agent's checkpointed resources win: an operation may never have reached it.
-            self._rescind_offers(agent)
-            agent.total = request.total
+        # This undoes the operations that have not reached the agent, but rescinds no offer.
+        agent.total = request.total
         agent.cached_available = None
 
     def _reregister(self, agent_id: str, stream: Stream, request: RegisterSlave) -> None:
@@ -124,16 +123,20 @@ class Agents:
         was_unreachable = registry.unreachable.pop(agent_id, None) is not None
         records.recovered.pop(agent_id, None)
         agent = records.agents.get(agent_id)
+        same_connection = agent is not None and agent.stream is stream
         if agent is None:
             agent = self._admit(agent_id, stream, request)
         else:
             agent.info = request.info
-            if agent.stream is not stream:
+            if not same_connection:
                 agent.stream.close()
         agent.reregistered_time = self._daemon.clock.now
         self._reconnect(agent, stream, request)
         self._recover_frameworks(agent, request)
-        self._reconcile_tasks(agent, request, was_unreachable)
+        if same_connection:  # launches that the agent does not list are still on their way
+            agent.executors = {key: (info, role) for key, info, role in request.executors}
+        else:
+            self._reconcile_tasks(agent, request, was_unreachable)
         self._confirm_registration(agent)
         for framework_id, task_id in agent.pending_kills:
             stream.send(KillTask(framework_id, task_id))
@@ -335,8 +338,8 @@ class Agents:
     def _remove(self, agent: AgentRecord, state: str, text: str, reason: str) -> None:
         """Remove the agent, move its live tasks to `state`, and send FAILURE to all frameworks."""
         records = self._records
-        self._rescind_offers(agent)
         del records.agents[agent.id]
+        self._rescind_offers(agent)
         records.registry.admitted.pop(agent.id, None)
         extra_fields = {}
         if state == "TASK_UNREACHABLE":

@@ -44,6 +44,8 @@ class Executors:
             executor.queued[task.id] = task
             self._disk.executors[key] = executor
             problem = self._machine.prepare(executor)
+            if not self._disk.total.contains(task.amount - task.amount.unreserved):
+                problem = "The checkpointed resources being used by the task are unknown"
             if problem:
                 executor.termination = Termination(state="TASK_DROPPED", message=problem)
                 self.on_exit(executor, NEVER_STARTED)

@@ -48,9 +48,9 @@ class Master(Daemon):
         self.agents = Agents(
             self, records, offers, self.frameworks, self.publish_operator_event, settings
         )
-        self.accept_handler = AcceptHandler(clock, records, offers, self.publish_operator_event)
-        tasks = TaskCalls(clock, records, offers, self.publish_operator_event)
-        operations = OperationCalls(clock, records, offers, self.publish_operator_event)
+        self.accept_handler = AcceptHandler(self, records, offers, self.publish_operator_event)
+        tasks = TaskCalls(self, records, offers, self.publish_operator_event)
+        operations = OperationCalls(self, records, offers, self.publish_operator_event)
         self._call_handlers: dict[str, Callable[[Framework, JsonView], None]] = {
             "TEARDOWN": lambda framework, _body: self.frameworks.remove(framework),
             "ACCEPT": self.accept_handler.accept,

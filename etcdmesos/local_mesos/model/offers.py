@@ -199,6 +199,8 @@ class Allocator:
         agent = self._records.agents.get(offer.agent_id)
         if agent is not None:
             agent.cached_available = None
+            if offer.shares_ports:
+                self._daemon.abort(f"the allocator recovers ports of {agent.hostname} twice")
         framework = self._records.frameworks.get(offer.framework_id)
         if rescind and framework is not None:
             framework.send("RESCIND", {"offer_id": {"value": offer.id}})

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from etcdmesos.local_mesos.calls import id_value
 from etcdmesos.local_mesos.model import messages, resources, tasks, validation
 from etcdmesos.local_mesos.model.offers import Allocator
-from etcdmesos.local_mesos.model.process import Clock, Json, JsonView
+from etcdmesos.local_mesos.model.process import Daemon, Json, JsonView
 from etcdmesos.local_mesos.model.records import AgentRecord, Framework, MasterRecords
 from etcdmesos.local_mesos.model.resources import UNRESERVED_ROLE, Resources
 from etcdmesos.local_mesos.model.tasks import Key, Task
@@ -108,13 +108,14 @@ class CallHandler:
 
     def __init__(
         self,
-        clock: Clock,
+        daemon: Daemon,
         records: MasterRecords,
         allocator: Allocator,
         publish: PublishOperatorEvent,
     ) -> None:
         """Create the handler.  `publish` sends an event to the operator API's subscribers."""
-        self._clock = clock
+        self._daemon = daemon
+        self._clock = daemon.clock
         self._records = records
         self._allocator = allocator
         self._publish = publish
@@ -188,6 +189,12 @@ class AcceptHandler(CallHandler):
         """
         change = conversion_for(operation, role)
         check_conversion(change, offered, agent.total)
+        if not agent.total.contains(change.before):
+            lacking = f"{resources.summary(change.before)} of {agent.hostname}"
+            self._daemon.abort(f"the master's books lack what an operation converts: {lacking}")
+            return offered
+        for offer in self._records.offers_of(agent_id=agent.id):
+            offer.shares_ports |= (offer.resources - change.after).ranges != offer.resources.ranges
         agent.total = change.apply_to(agent.total)
         agent.cached_available = None
         if key is not None:

@@ -53,6 +53,8 @@ class Daemon:
         self.clock = clock
         self.running = True
         self.paused = False
+        self.on_abort: Callable[[str], object] = lambda _reason: None
+        """The callback that must kill the process after a fatal check has failed."""
         # The calls that wait for a paused process to resume, as (function, arguments).
         self._inbox: list[tuple[Callable[..., object], Any]] = []
 
@@ -83,6 +85,11 @@ class Daemon:
         inbox, self._inbox = self._inbox, []
         for function, arguments in inbox:
             self.dispatch(function, *arguments)
+
+    def abort(self, reason: str) -> None:
+        """Crash without another response, as Mesos does when one of its fatal checks fails."""
+        self.pause()
+        self.on_abort(reason)
 
     def terminate(self) -> None:
         """Terminate the process, and drop its deferred calls."""
@@ -118,5 +125,5 @@ class AgentSettings:
     update_retry: float = 10.0
     update_retry_max: float = 600.0
     registration_backoff: float = 1.0
-    """The first pause between two attempts to register.  It doubles with each attempt."""
+    """The mean of the first pause between two attempts to register.  It doubles each time."""
     registration_backoff_max: float = 60.0

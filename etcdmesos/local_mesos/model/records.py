@@ -50,6 +50,9 @@ class Offer:
     agent_id: str
     role: str
     resources: Resources
+    shares_ports: bool = False
+    """Whether an operation on another offer has yielded some of the same ports.  The allocator
+    keeps ports as a set, so it has counted them once, and cannot take them back twice."""
 
 
 @dataclass(frozen=True)

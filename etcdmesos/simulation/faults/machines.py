@@ -4,6 +4,7 @@ from functools import partial
 
 from attrs import frozen
 
+from etcdmesos.simulation.facts import Fact, MasterCallExecuted
 from etcdmesos.simulation.faults.base import (
     Fault,
     NeedsAgent,
@@ -11,6 +12,7 @@ from etcdmesos.simulation.faults.base import (
     NeedsMaster,
     NeedsScheduler,
     chosen,
+    cut_links,
 )
 from etcdmesos.simulation.faults.recoveries import kill_all_containers
 from etcdmesos.simulation.simulated.executor.host import ExecutorHost
@@ -304,6 +306,70 @@ class VolumeUnderAnotherId(Fault):
         agent = chosen(_executors_with_volumes(world), self.pick).container.host.name
         world.mesos.power_off(agent)
         world.undo_after(self.seconds, partial(world.mesos.power_on, agent, new_id=True))
+
+
+@frozen(kw_only=True)
+class MachineReturnsDeaf(Fault):
+    """The machine of a member with a persistent volume loses power, and in half of the cases the
+    operator replaces that member.  For up to 2 minutes after its return, the agent hears nothing
+    from the master, and repeats its registration.  The master's messages are then late or lost."""
+
+    group = "deaf"
+
+    def available(self, world: World) -> bool:
+        return bool(_executors_with_volumes(world))
+
+    def inject(self, world: World) -> None:
+        agent = chosen(_executors_with_volumes(world), self.pick).container.host.name
+        world.mesos.power_off(agent)
+        members = world.scheduler.model.record.members if world.scheduler.model else ()
+        for number, member in enumerate(members):
+            if member.hostname == agent and self.pick // 2 % 2:
+                world.operator.replace(number)
+        world.undo_after(self.seconds, partial(world.mesos.power_on, agent))
+        world.undo_after(self.seconds, partial(_deafen, world, agent, self.pick))
+
+
+@frozen(kw_only=True)
+class AgentDeafAtOperation(NeedsScheduler, Fault):
+    """The next reservation or volume operation stays on its way to the agent, which hears nothing
+    from the master for up to 2 minutes, and repeats its registration.  The master's messages are
+    then late or lost.  In half of the cases, the operator first replaces a member."""
+
+    group = "deaf"
+
+    def inject(self, world: World) -> None:
+        def listen(fact: Fact) -> None:
+            if isinstance(fact, MasterCallExecuted):
+                world.clock.call_after(0.0, strike)
+
+        def strike() -> None:
+            for agent in world.mesos.master.records.agents.values():
+                disk = world.mesos.disks[agent.hostname]
+                is_on_its_way = disk.daemon and disk.daemon.master and disk.total != agent.total
+                if is_on_its_way and listen in world.listeners:
+                    world.listeners.remove(listen)
+                    _deafen(world, agent.hostname, self.pick)
+
+        world.listeners.append(listen)
+        if self.pick // 2 % 2:
+            world.operator.replace(self.pick)
+
+
+def _deafen(world: World, agent: str, pick: int) -> None:
+    """Block the master's messages to an agent that registers.  With an odd `pick` they are lost."""
+    if world.healed:
+        return
+    heal = cut_links(world, [(MASTER[0], agent)], one_way=True)
+    if (daemon := world.mesos.daemon(agent)) and daemon.master:
+        daemon.dispatch(daemon.reregister)
+
+    def undo() -> None:
+        if pick % 2 and (daemon := world.mesos.daemon(agent)):
+            daemon.dispatch(daemon.disconnect)
+        heal()
+
+    world.undo_after(1 + pick // 4 % 120, undo)
 
 
 def _executors_with_volumes(world: World) -> list[ExecutorHost]:

@@ -107,11 +107,12 @@ def a_write_succeeds(ledger: Ledger, fact: f.WriteTried) -> Iterator[str]:
         yield "no write succeeds, although a usable copy of the data is left"
 
 
-@oracle(Invariant.OTHERS, f.MountDiskUsed, f.BackupRemoved, f.ProxyServed)
+@oracle(Invariant.OTHERS, f.MountDiskUsed, f.BackupRemoved, f.ProxyServed, f.MesosAborted)
 def others_are_unharmed(
-    ledger: Ledger, fact: f.MountDiskUsed | f.BackupRemoved | f.ProxyServed
+    ledger: Ledger, fact: f.MountDiskUsed | f.BackupRemoved | f.ProxyServed | f.MesosAborted
 ) -> Iterator[str]:
-    """Check promise 5: another framework's disks, backups and cluster are left alone."""
+    """Check promise 5: another framework's disks, backups and cluster are left alone, and the
+    Mesos that all share keeps running."""
     own_origin = origin_of(ledger.saved_record.installation_id if ledger.saved_record else "")
     match fact:
         case f.MountDiskUsed(has_neighbours_data=True, emptied=True):
@@ -120,6 +121,8 @@ def others_are_unharmed(
             yield f"{fact.name} is deleted, but is another framework's backup"
         case f.ProxyServed() if fact.cluster not in ledger.data.clusters:
             yield f"the proxy serves cluster {fact.cluster}, which belongs to another framework"
+        case f.MesosAborted():
+            yield f"Mesos aborts on {fact.daemon}: {fact.reason}"
 
 
 def why_not_recovered(ledger: Ledger, fact: f.WriteTried) -> str:

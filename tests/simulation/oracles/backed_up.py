@@ -181,6 +181,11 @@ REFUSED = (
         "another framework's",
     ),
     (
+        "others_are_unharmed",
+        (f.MesosAborted(daemon="agent-1", reason="a check failed"),),
+        "Mesos aborts on agent-1: a check failed",
+    ),
+    (
         "old_ones_go_after_newer_ones_count",
         (RECORD_SAVED, removed(age=60.0)),
         "is deleted, but is less than an hour old",

@@ -224,7 +224,8 @@ class _Machine:
         network = self._channels.network
         host = self._disk.host.name
         master = network.listener(*MASTER)
-        if not isinstance(master, Master) or not network.connected(host, MASTER[0]):
+        # Mesos' master answers on a connection of its own, which may be blocked.
+        if not isinstance(master, Master) or not network.is_open(host, MASTER[0]):
             return None
         channel = self._channels.open(host, MASTER[0])
         daemon = self._daemon

@@ -4,6 +4,7 @@ Every fault here also happens to a real Mesos.  The master and the agents decide
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from random import Random
 
 from attrs import frozen
@@ -61,6 +62,8 @@ class SimulatedMesos:
         """The callback for every scheduler call that a master accepts, except SUBSCRIBE."""
         self.on_gone: Callable[[Host], None] | None = None
         """The callback for every machine that the operator marks as gone."""
+        self.on_abort: Callable[[str, str], object] = lambda _endpoint, _reason: None
+        """The callback for a master or an agent whose fatal check has failed."""
         self.channels = Channels(network)
         self.registry = Registry()
         self.disks = {
@@ -135,7 +138,8 @@ class SimulatedMesos:
         records = self.master.records
         for agent in records.agents.values():
             allocated = agent.used() + records.offered(agent.id)
-            if not agent.total.contains(allocated):
+            # A reregistration may undo an operation whose result is on offer or in use.
+            if agent.reregistered_time is None and not agent.total.contains(allocated):
                 raise ImpossibleWorld(
                     f"more resources of {agent.id} are allocated than it has: {allocated}"
                 )
@@ -167,7 +171,13 @@ class SimulatedMesos:
     # The master
 
     def _new_master(self) -> Master:
-        return Master(self._network, self._random, self.options, self.registry, self._notify_call)
+        master = Master(self._network, self._random, self.options, self.registry, self._notify_call)
+        master.on_abort = partial(self._abort, master, MASTER[0])
+        return master
+
+    def _abort(self, daemon: Master | Agent, endpoint: str, reason: str) -> None:
+        daemon.kill()
+        self.on_abort(endpoint, reason)
 
     def _notify_call(self, call: Call) -> None:
         if self.on_call is not None:
@@ -220,11 +230,15 @@ class SimulatedMesos:
     def destroy_volume(self, agent: str, volume: str) -> bool:
         """Destroy a volume, as another framework in the same role could.
 
-        Returns False if the volume does not exist, is in use, or is unreachable.
+        Returns False if the volume does not exist, is in use, or is unreachable.  That framework
+        takes care not to abort Mesos, so it also spares an agent that may still be registering.
         """
         records = self.master.records
         agent_record = records.agents.get(self.agent_id(agent))
         if not self.master.running or agent_record is None or not agent_record.connected:
+            return False
+        daemon = self.daemon(agent)
+        if daemon is None or daemon.master is None or self._network.is_cut(agent, MASTER[0]):
             return False
         self.rescind_offers(agent)
         free = records.available(agent_record)
@@ -244,7 +258,9 @@ class SimulatedMesos:
         """Start the agent process, if it is not running and its host has power."""
         disk = self.disks[agent]
         if disk.daemon is None and disk.host.up:
-            Agent(self.channels, disk, self._random, self.options, self._factory).start()
+            daemon = Agent(self.channels, disk, self._random, self.options, self._factory)
+            daemon.on_abort = partial(self._abort, daemon, agent)
+            daemon.start()
 
     def kill_agent(self, agent: str) -> None:
         """Kill the agent process.  Its executors keep running."""
