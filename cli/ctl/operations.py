@@ -51,12 +51,12 @@ def should_proceed(
 
 
 def uninstall(client: Client, values: Values, output: Output) -> None:
-    """Remove the named cluster."""
-    if must_confirm(values):
-        client.connection.require_token()
-        loss = f"This stops all members of cluster {values['name']}, and their data is lost."
-        confirm(client, loss, [_describe_newest_backup(client.get("status"))])
-    show_operation(client.uninstall(values["name"]), output, wait=values["wait"])
+    """Remove the named cluster, or show what that would do."""
+    name = values["name"]
+    backup = _describe_newest_backup(client.get("status"))
+    loss = f"This removes the cluster, and its members' data is lost; {backup}."
+    if should_proceed(client, values, output, lambda: client.dry_run.uninstall(name), loss):
+        show_operation(client.uninstall(name), output, wait=values["wait"])
 
 
 def _describe_newest_backup(status: Document) -> str:

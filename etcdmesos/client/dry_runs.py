@@ -101,5 +101,9 @@ class DryRuns:
         """Describe how writes would be allowed again after `close_cluster`."""
         return self._get("reopen", force=force)
 
+    def uninstall(self, cluster_name: str) -> DryRun:
+        """Describe what uninstalling the cluster would delete."""
+        return self._get("uninstall", cluster=cluster_name)
+
     def _get(self, operation: str, **fields: object) -> DryRun:
         return DryRun(self._connection.dry_run(operation, fields))

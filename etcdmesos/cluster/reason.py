@@ -40,7 +40,7 @@ class Code(enum.Enum):
     FRAMEWORK_REMOVED = (
         "Mesos has removed framework {framework} of cluster {cluster} and killed all its tasks: to "
         "restart the members with their data, restart the scheduler with -rebuild-record; to "
-        "start a new cluster, first archive the record with -forget-cluster={cluster}"
+        "delete the data and free the agents, run etcd-mesos-ctl uninstall {cluster}"
     )
     FRAMEWORKS_HIDDEN = (
         "the Mesos master hides all frameworks from this scheduler, even its own ({framework}), so "
@@ -265,7 +265,8 @@ class Code(enum.Enum):
     EARLIER_CLUSTER_HAS_VOLUMES = (
         "not starting a new cluster, because agents have this cluster's volumes from framework "
         "{frameworks}: to use their data, restart the scheduler with -rebuild-record and without "
-        "-restore-from or -adopt; to give it up, add -start-empty={origins}"
+        "-restore-from or -adopt; to delete it, run etcd-mesos-ctl uninstall; to start a cluster "
+        "beside it, add -start-empty={origins}"
     )
     VOLUME_OWNER_UNKNOWN = (
         "cannot tell whether the volumes of framework {frameworks} are this cluster's: to use "
@@ -959,8 +960,8 @@ class Code(enum.Enum):
         "{hosts} yourself"
     )
     VOLUMES_ABANDONED = (
-        "volumes on absent agents were not destroyed, and may still hold data: {volumes}; if those "
-        "machines return, destroy these volumes with the Mesos operator API"
+        "these volumes were not destroyed, and may still hold data: {volumes}; once their agents "
+        "are registered and active, run etcd-mesos-ctl uninstall again"
     )
     VOLUME_ON_GONE_AGENT = (
         "volume {volume} was not destroyed, because its agent was marked gone: it may still hold "

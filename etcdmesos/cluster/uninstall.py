@@ -12,7 +12,7 @@ from etcdmesos.cluster.agent_operations import SETTLE_SECONDS
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.safety import gate
-from etcdmesos.cluster.safety.acts import StopTask
+from etcdmesos.cluster.safety.acts import DropLeftover, StopTask
 from etcdmesos.cluster.snapshot_download import revoke_download_url
 from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
@@ -82,15 +82,15 @@ def _release_member_volumes(context: Context) -> Context:
     """Schedule the volumes of all members for destruction, before the framework is removed.
 
     Mesos keeps volumes when a framework is removed, and the scheduler then gets no more offers with
-    which to destroy them.  The volumes of lost members, which a restore was going to replace, are
-    included.
+    which to destroy them.  The volumes of lost members and of leftovers are included.
     """
     record = context.model.record
-    all_members = (*record.members, *record.lost_members)
-    if not any(member.volume_size for member in all_members):
+    if not record.volume_owners:
         return context
+    for leftover in record.leftovers:
+        context = gate.drop_leftover(context, DropLeftover(leftover, by_operator=True))
     # The volumes move to `record.former_volumes`.
-    return retire_volumes(context, all_members).update_record(
+    return retire_volumes(context, record.volume_owners).update_record(
         members=tuple(evolve(member, volume_size=0.0) for member in record.members),
         lost_members=tuple(evolve(member, volume_size=0.0) for member in record.lost_members),
     )

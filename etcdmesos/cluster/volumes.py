@@ -376,22 +376,22 @@ def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:
             yield Reason(Code.VOLUME_ON_GONE_AGENT, volume=_describe_volume(before, volume))
 
 
+def describe_volumes(record: Record) -> Iterator[str]:
+    """Yield what an uninstall would do with each volume in the record."""
+    for name, volume in _volumes_by_member(record).items():
+        fate = "would be destroyed, and its data deleted"
+        if record.doubtful_volume(name) is not None:
+            fate = "would stay, because it may hold another owner's data"
+        yield f"volume {_describe_volume(record, volume)} {fate}"
+
+
 def _volumes_by_member(record: Record) -> dict[str, FormerMemberVolume]:
     """Return every volume in the record, by member name.
 
     Volumes in use are included, because a single step may remove a member and forget its volume,
     which then never appears in `former_volumes`.
     """
-    members = (
-        *record.members,
-        *record.lost_members,
-        *(leftover.member for leftover in record.leftovers),
-    )
-    in_use = (
-        _volume_of(record, member, since=0.0)
-        for member in members
-        if member.volume_size and member.tasks
-    )
+    in_use = (_volume_of(record, m, since=0.0) for m in record.volume_owners if m.tasks)
     return {volume.member: volume for volume in (*in_use, *record.former_volumes)}
 
 

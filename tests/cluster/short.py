@@ -10,6 +10,7 @@ from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.record import Leftover, Member, MembershipChange, Origin, Record
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import Restore
+from etcdmesos.mesos.resources import volume_id
 from etcdmesos.protocol.orders import (
     Backup,
     CancelBackup,
@@ -194,6 +195,7 @@ _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.PutRecordAside: lambda _: "put the record aside",
     c.Teardown: lambda _: "tear the framework down",
     c.Launch: _launch,
+    c.DestroyVolumes: lambda cmd: " ".join(["destroyvolumes", *map(volume_id, cmd.volumes)]),
     c.AcceptInverseOffers: lambda cmd: f"leave {' '.join(cmd.offer_ids)}",
     c.Decline: lambda cmd: f"decline {' '.join(cmd.offer_ids)} for {cmd.refuse_seconds:g} s",
     c.Acknowledge: lambda cmd: f"acknowledge {cmd.status.uuid}",

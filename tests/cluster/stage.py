@@ -23,6 +23,7 @@ from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
+from etcdmesos.cluster.requests.uninstall import dry_run_of_uninstall
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.backups import BackupView
@@ -541,6 +542,12 @@ class Stage(
         event_type = {"uninstall": e.UninstallAsked, "forget": e.ForgetAsked}[request]
         self.feed(event_type(number=1, cluster=cluster), cluster)
 
+    def do_uninstall_dry_run(self, cluster: str = "c") -> None:
+        """`uninstall-dry-run [CLUSTER]`: Print the dry run of an uninstall."""
+        assert self.model is not None
+        for line in dry_run_of_uninstall(self.model, self.now, cluster)["lines"]:
+            self.emit(f"dry run: {line}")
+
     def do_pause(self, seconds: str = "0", *reason: str) -> None:
         """`pause [SECONDS [REASON]]`: Request a pause.  With 0 seconds, it lasts until `resume`."""
         request = e.PauseAsked(number=1, seconds=int(seconds), reason=" ".join(reason))
@@ -807,6 +814,7 @@ class Stage(
         - `outstanding=N`: The master still waits for this many agents.
         - `asked=N`: This is the response to a request from the Nth subscription.
         - `hidden`: The master hides the scheduler's own framework.
+        - `volume=VOLUME`: Agent a has these unused volumes, written as in `offers`.
         """
         assert self.model is not None
         own_id = self.model.record.framework_id
@@ -814,10 +822,13 @@ class Stage(
         texts |= _parse_options(option for option in options if option != "hidden")
         subscription = int(texts.pop("asked", self.model.mesos.subscription_number))
         outstanding = int(texts.pop("outstanding", "0"))
+        volumes = tuple(map(self._volume_of, texts.pop("volume", "").split()))
         others = {name: tuple(filter(None, tasks.split(","))) for name, tasks in texts.items()}
         launches = [x for x in self.issued_commands if isinstance(x, c.Launch)]
         labels = {task.id: dict(task.labels) for launch in launches for task in launch.tasks}
         state = make.master_state(outstanding, others, labels)
+        if volumes:
+            state = evolve(state, idle_volumes=(evolve(make.offer("", "a"), resources=volumes),))
         self.feed(e.MasterStateRead(state=state, subscription=subscription))
 
     def do_offers(self, *agents: str) -> None:
@@ -834,7 +845,8 @@ class Stage(
         - `down=START[-END]`: A maintenance window, in seconds since the story began.
         - `id=AGENT_ID`: The same machine has registered with this new agent ID.
         - `name=HOSTNAME`: The agent's hostname.  The default for agent a is host-a.
-        - `volume=MEMBER`: The offer includes this member's volume.
+        - `volume=MEMBER`: The offer includes this member's volume.  `MEMBER.FRAMEWORK.CLUSTER` is
+          another framework's.  Spaces separate several.
         - `ATTRIBUTE=VALUE`: Any other option is an attribute, such as `rack=r1`.
         """
         offers = []
@@ -857,7 +869,10 @@ class Stage(
     def _volume_of(self, member: str) -> Resource:
         assert self.model is not None
         assert self.settings.volumes is not None
-        claim = self.model.record.claim_of(member)
+        name, *owner = member.split(".")
+        claim = self.model.record.claim_of(name)
+        if owner:
+            claim = evolve(claim, framework_id=owner[0], cluster=owner[1])
         disk = Resource(name="disk", amount=self.settings.volumes.size, tags={"role": "*"})
         return as_volume(as_reserved([disk], claim, self.settings.role, "")[0], claim, "")
 

@@ -372,3 +372,25 @@ def test_an_uninstall_waits_for_the_volume_of_a_task_that_is_still_being_killed(
     stage = cluster_with_volumes()
     stage.play(f"operator uninstall\ntick {MISSING_VOLUME_TIMEOUT_SECONDS + 5:g}\noffers b")
     assert "etcd-2" in [volume.member for volume in stage.model.record.former_volumes]
+
+
+def test_an_uninstall_after_a_removal_destroys_the_volume_of_a_leftover() -> None:
+    """A rebuild had found only the volume of etcd-2 when Mesos removed the framework."""
+    stage = Stage()
+    stage.play("""\
+        start role=etcd volume=512 run_mode=rebuild
+        record none
+        tick 1
+        state volume=etcd-2.fw-1.c
+        subscribed fw-1
+        start role=etcd volume=512
+        record stored
+        framework-refused Framework has been removed""")
+    assert stage.model.record.leftovers
+    assert stage.model.store.rebuilding
+    assert "volume etcd-2.fw-1 on host-a would be destroyed" in stage.play("uninstall-dry-run")
+    stage.play("operator uninstall\ntick 15\nstate\nsubscribed fw-2\nstate")
+    assert "destroyvolumes etcd-2.fw-1" in stage.play("offers a:volume=etcd-2")
+    assert "tear the framework down" in stage.play("tick 20")
+    stage.play("outcome done framework down")
+    assert "volume" not in stage.play("uninstall-dry-run")

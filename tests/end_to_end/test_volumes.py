@@ -13,14 +13,14 @@ from typing import Any
 import pytest
 
 from etcdmesos.local_mesos.apache import ApacheMesos
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.operators import drain, post_to_master
 from tests.end_to_end.schedulers import member_names, stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import executor_process, get, until
 from tests.end_to_end.volumes import VOLUME_FLAGS, volume_states
-from tests.support.fetching import PROJECT
 from tests.support.free_ports import block_of_ports
+from tests.support.real_etcd import VERSIONS, etcdctl
 from tests.support.real_mesos import mesos, needed
-from tests.support.waiting import LIMIT
 
 pytestmark = needed
 
@@ -93,12 +93,51 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
         assert remaining == ["etcd-5"], "only the volume on the gone agent remains"
 
 
-@pytest.mark.skipif(not (shutil.which("curl") and shutil.which("jq")), reason="needs curl and jq")
-def test_the_documented_cleanup_frees_only_unused_volumes(tmp_path: Path) -> None:
-    """The test creates two unused volumes of 64 MB, and runs the script in docs/guide/mesos.md.
+def test_an_uninstall_frees_what_a_removed_framework_left_and_nothing_of_a_neighbour(
+    tmp_path: Path,
+) -> None:
+    """Two clusters share a role and an agent, and an operator tears one down through the master."""
+    with (
+        mesos(tmp_path, agents=1) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
+        stand_on_master(tmp_path, apache_mesos.master.address) as other_stand,
+    ):
+        flags = (
+            *VOLUME_FLAGS,
+            "-cluster-size=1",
+            "-sandbox-cpu-limit=0.2",
+            "-sandbox-mem-limit=512",
+        )
+        neighbour = other_stand.start_scheduler(*flags, "-cluster-name=neighbour")
+        (member,) = wait_until_healthy(neighbour)["members"]
+        etcdctl(VERSIONS[0], member["clientURL"], "put", "order", "paid")
+        neighbours_share = _agent(apache_mesos)["reserved_resources_full"]
+        scheduler = stand.start_scheduler(*flags, token_flag(tmp_path))
+        removed = wait_until_healthy(scheduler)["framework_id"]
+        post_to_master(apache_mesos.master.address, "/api/v1", _teardown(removed))
+        until(lambda: "framework_removed" in scheduler.reasons(), "the scheduler sees the removal")
 
-    A running member of the same framework keeps its volume on the statically reserved disk.  That
-    member has first lost its task, the record and the master's memory, and has restarted from it.
+        dry_run = scheduler.ctl("uninstall", "mycluster", "-dry-run")
+        (line,) = (line for line in dry_run.splitlines() if line.startswith("volume "))
+        assert line.startswith(f"volume etcd-1.{removed} ")
+        assert line.endswith("its data deleted")
+        assert list(members_disk(apache_mesos).values()) == [2 * 768]
+
+        assert "were not destroyed" not in scheduler.ctl("uninstall", "mycluster", "-wait")
+        assert _agent(apache_mesos)["reserved_resources_full"] == neighbours_share
+        survivor = wait_until_healthy(neighbour)["framework_id"]
+        assert stand.framework_ids() == [survivor]
+        assert len(stand.framework_ids("completed_frameworks")) == 2
+        assert [p.name for p in tmp_path.rglob("volumes/roles/etcd/*")] == [f"etcd-1.{survivor}"]
+        assert "paid" in etcdctl(VERSIONS[0], member["clientURL"], "get", "order")
+
+
+def test_a_static_reservation_survives_a_rebuild_and_an_uninstall_without_a_record(
+    tmp_path: Path,
+) -> None:
+    """A member loses its task, the record and the master's memory, and restarts from its volume.
+
+    Then its framework is removed and its record lost again, and an uninstall frees the volume.
     """
     resources = "cpus:4;mem:4096;disk(etcd):4096;disk:64;ports:[{}-{}]"
     with (
@@ -118,51 +157,15 @@ def test_the_documented_cleanup_frees_only_unused_volumes(tmp_path: Path) -> Non
         apache_mesos.restart_master()
         scheduler = stand.start_scheduler(*VOLUME_FLAGS, "-cluster-size=1", "-rebuild-record")
         assert wait_until_healthy(scheduler)["members"][0]["id"] == before["members"][0]["id"]
-        framework = before["framework_id"]
-        agent = _agent(apache_mesos)
-        volume = {
-            "name": "disk",
-            "type": "SCALAR",
-            "scalar": {"value": 64},
-            "reservations": [
-                {
-                    "type": "DYNAMIC",
-                    "role": "etcd",
-                    "labels": {"labels": [{"key": "framework", "value": framework}]},
-                }
-            ],
-        }
-        scheduler.kill()  # releases the offers that it holds
-        agent_id = {"agent_id": {"value": agent["id"]}}
-        reserve = {**agent_id, "resources": [volume]}
-        post_to_master(
-            apache_mesos.master.address,
-            "/api/v1",
-            {"type": "RESERVE_RESOURCES", "reserve_resources": reserve},
-        )
-        static = {**volume, "reservations": [{"type": "STATIC", "role": "etcd"}]}
-        mount = {"mode": "RW", "container_path": "data"}
-        volumes = [
-            {**disk, "disk": {"persistence": {"id": f"{member}.{framework}"}, "volume": mount}}
-            for member, disk in (("etcd-8", volume), ("etcd-9", static))
-        ]
-        create = {**agent_id, "volumes": volumes}
-        post_to_master(
-            apache_mesos.master.address,
-            "/api/v1",
-            {"type": "CREATE_VOLUMES", "create_volumes": create},
-        )
-        until(
-            lambda: list(members_disk(apache_mesos).values()) == [512 + 128],
-            "the unused volumes exist",
-        )
 
-        _run_documented_cleanup(apache_mesos.master.address, framework)
-        until(
-            lambda: list(members_disk(apache_mesos).values()) == [512],
-            "only the unused volumes are destroyed",
-        )
-        assert stand.etcd_pids("etcd-1")
+        scheduler.kill()
+        shutil.rmtree(tmp_path / "record")
+        post_to_master(apache_mesos.master.address, "/api/v1", _teardown(*stand.framework_ids()))
+        scheduler = stand.start_scheduler(*VOLUME_FLAGS, "-cluster-size=1", token_flag(tmp_path))
+        until(lambda: "earlier_cluster_has_volumes" in scheduler.reasons(), "the volume is seen")
+        scheduler.ctl("uninstall", "mycluster", "-wait")
+        (disk,) = _agent(apache_mesos)["reserved_resources_full"]["etcd"]
+        assert (disk["scalar"]["value"], disk.get("disk")) == (4096, None)
 
 
 def _agent(apache_mesos: ApacheMesos) -> dict[str, Any]:
@@ -172,17 +175,6 @@ def _agent(apache_mesos: ApacheMesos) -> dict[str, Any]:
 
 def _teardown(framework: str) -> dict[str, Any]:
     return {"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework}}}
-
-
-def _run_documented_cleanup(master: str, framework: str) -> None:
-    """Run the commands of docs/guide/mesos.md."""
-    text = (
-        (PROJECT / "docs/guide/mesos.md").read_text().partition("### Clean up after a removed")[2]
-    )
-    code = "\n".join(line for line in text.splitlines() if line.startswith("    "))
-    assert code.startswith("    master=")
-    script = f"master=http://{master} framework={framework}\n{code.partition(chr(10))[2]}"
-    subprocess.run(["bash", "-c", script], check=True, timeout=LIMIT)
 
 
 @pytest.fixture(params=["path", "mount"])

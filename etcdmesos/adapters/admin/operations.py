@@ -24,6 +24,7 @@ from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
+from etcdmesos.cluster.requests.uninstall import dry_run_of_uninstall
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.commands import AnswerOperator, Command
@@ -280,8 +281,9 @@ OPERATIONS = (
     Operation(
         name="uninstall",
         event_type=e.UninstallAsked,
-        summary="Stop all members and remove the framework",
+        summary="Stop all members, destroy their volumes, and remove the framework",
         descriptions={"cluster": "its name, as a safeguard"},
+        dry_run=lambda model, now, params: dry_run_of_uninstall(model, now, params["cluster"]),
     ),
     Operation(
         name="forget",

@@ -142,12 +142,15 @@ def handle_framework_refused(context: Context) -> Context:
 
     The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
     the operator can see the status and decide.  It registers a new framework instead if the record
-    has no cluster yet, or if it has just been started with -rebuild-record.
+    has no cluster yet, if it has just been started with -rebuild-record, or for an uninstall.
     """
     message = event_of(context, e.FrameworkRefused).message
     record = context.model.record
     removed = any(phrase in message.lower() for phrase in FRAMEWORK_REMOVED_ERRORS)
     if removed and record.framework_id:
+        # An uninstall gives up the members' volumes before its teardown, so this was not its own.
+        if record.uninstalling and record.volume_owners:
+            return replace_framework_for_uninstall(context)
         # A record that is being rebuilt has no members yet, but does list the cluster's data.
         has_cluster = not is_new(record) or is_half_rebuilt(record)
         if record.uninstalling or (has_cluster and not _may_replace_framework(context.model)):
@@ -158,6 +161,15 @@ def handle_framework_refused(context: Context) -> Context:
     return context.emit(
         c.Exit(status=1, reason=f"the Mesos master refused this framework: {message}")
     )
+
+
+def replace_framework_for_uninstall(context: Context) -> Context:
+    """Schedule a new framework, whose offers are needed to destroy a removed one's volumes."""
+    # Mesos offers them at once, although the members may still be writing to them.
+    at = context.now + context.model.settings.grace
+    link = MesosLink(subscription_number=context.model.mesos.subscription_number, subscribe_at=at)
+    first_id = context.model.record.installation_id
+    return context.update(mesos=link).update_record(framework_id="", first_framework_id=first_id)
 
 
 def _may_replace_framework(model: Model) -> bool:

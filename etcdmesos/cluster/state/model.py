@@ -477,9 +477,11 @@ class Model(Stateful):
     @property
     def framework_uninstalled(self) -> bool:
         """Return whether an uninstall has removed the framework, so only the record is left."""
-        return self.record.uninstalling and (
-            self.mesos.framework_removed or not self.record.framework_id
-        )
+        record = self.record
+        has_volumes = record.volume_owners or record.former_volumes
+        # The volumes of a removed framework are destroyed by a new one, which has yet to register.
+        has_framework = record.framework_id or (record.first_framework_id and has_volumes)
+        return record.uninstalling and (self.mesos.framework_removed or not has_framework)
 
     def active_pause(self, now: float) -> Pause | None:
         """Return the operator's pause, or None if there is none or it has expired."""

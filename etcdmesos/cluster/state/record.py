@@ -580,6 +580,12 @@ class Record:
         """Return the framework ID that marks the cluster's volumes and backups."""
         return self.first_framework_id or self.framework_id
 
+    @property
+    def volume_owners(self) -> list[Member]:
+        """Return the members, lost members and leftovers whose volumes are not given up yet."""
+        kept = (leftover.member for leftover in self.leftovers if not leftover.released)
+        return [m for m in (*self.members, *self.lost_members, *kept) if m.volume_size]
+
     def claim_of(self, member: str) -> Claim:
         """Return the label that marks Mesos resources as reserved for the member of this name."""
         return Claim(framework_id=self.installation_id, cluster=self.cluster_name, member=member)

@@ -27,7 +27,8 @@ reasons:
     All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Stop all
     schedulers, and start one with `-rebuild-record` [before Mesos deletes the
     sandboxes](guide/mesos.md#how-long-a-sandbox-is-kept).  It [restarts the members with their
-    data](guide/mesos.md#recover-from-a-removed-framework)
+    data](guide/mesos.md#recover-from-a-removed-framework).  Only if you do not need that data, [free the
+    volumes](guide/mesos.md#clean-up-after-a-removed-framework)
   record_outdated: >-
     ZooKeeper, or the directory that holds the record, was restored from a backup.  If you have no newer copy, [rebuild
     the record](guide/runbooks.md#the-record-is-lost)
@@ -37,8 +38,8 @@ reasons:
     The message also says how to start empty
   earlier_cluster_has_volumes: >-
     The volumes may be newer than any backup.  Stop all schedulers, and start one with `-rebuild-record`, without
-    `-restore-from` or `-adopt`.  To give the data up instead, add `-start-empty` as the message shows it, and [free the
-    volumes](guide/mesos.md#clean-up-after-a-removed-framework)
+    `-restore-from` or `-adopt`.  To give the data up instead, [free the
+    volumes](guide/mesos.md#clean-up-after-a-removed-framework) before you start a new cluster
   volume_owner_unknown: >-
     The volumes [name no cluster](guide/mesos.md#statically-reserved-agents), and the master has forgotten their
     framework.  If they are this cluster's, [copy the newest data directory](guide/runbooks.md#the-record-is-lost).  Start

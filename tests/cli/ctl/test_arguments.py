@@ -64,6 +64,7 @@ DRY_RUNS = {
     "restore -over-living -dry-run": (BACKED_UP, r"^1\. "),
     "restore -without-leased -dry-run": (LOST, "two holders"),
     "rollout status": (OUTDATED, "cpus"),
+    "uninstall c -dry-run": ("given healthy role=etcd volume=512", "etcd-3.fw-1 on host-c would"),
 }
 """The story before each dry run, and a pattern in its output that depends on its arguments."""
 

@@ -34,6 +34,7 @@ DESTRUCTIVE_COMMANDS = {
     "defrag": (BACKED_UP, "all earlier revisions"),
     "reopen -force": (BACKED_UP, "can lose new writes"),
     "uninstall c": ("given healthy", "no backup of cluster c"),
+    "uninstall c -wait": (VOLUMES_KEPT, "would be destroyed, and its data deleted"),
     "forget c": (BACKED_UP, "the backups of cluster c are kept"),
 }
 """The story before each command, and text that the command must print before its prompt."""

@@ -118,7 +118,7 @@ export function actions({ status, acts }, redraw) {
     h("h2", {}, "Cluster operations"),
     h("div", { class: "choices" }, names.filter((name) => !elsewhere.includes(name)).map((name) => button(name, redraw))),
     h("details", { class: "dangerous" }, h("summary", {}, "Operations that can lose data"),
-      h("div", { class: "choices" }, DANGEROUS.map((name) => button(name, redraw)))),
+      h("div", { class: "choices" }, DANGEROUS.map((name) => button(name, redraw, name === "uninstall" ? { cluster: status.cluster_name } : {})))),
   ];
 }
 
@@ -222,7 +222,7 @@ function parameters(status) {
   const given = { ...chosen.given };
   for (const [name, schema] of Object.entries(chosen.operation.parameters.properties)) {
     const inputs = [...form.querySelectorAll(`[name="${name}"]`)];
-    if (name === "cluster") given[name] = status.cluster_name;
+    if (name === "cluster") given[name] ??= status.cluster_name;
     else if (schema.type === "array") given[name] = inputs.filter((one) => one.checked).map((one) => one.value);
     else if (!inputs.length) continue;
     else if (schema.type === "boolean") given[name] = inputs[0].checked;
