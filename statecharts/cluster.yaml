@@ -147,7 +147,7 @@ transitions:
   - {trigger: changes_published, source: '*', before: handle_changes_published, why: the scheduler can now tell the executor where to fetch the revisions}
   - {trigger: master_state_read, source: '*', before: handle_master_state_read, why: a bootstrap must take other frameworks and the agents into account}
   - {trigger: agents_read, source: '*', before: handle_agents_read, why: an operation on an agent that is still registering can abort Mesos}
-  - {trigger: operation_updated, source: '*', before: handle_operation_updated, why: the agent's next operation waits for this result}
+  - {trigger: operation_updated, source: '*', before: [retry_lost_release, handle_operation_updated], why: the agent's next operation waits for this result}
   - {trigger: member_probed, source: '*', before: [handle_member_probed, check_revision], why: health is tracked in every phase}
   - {trigger: endings_read, source: '*', before: handle_endings_read, why: only a cluster that has not ended blocks a new one}
   - {trigger: record_exposed, source: '*', before: handle_record_exposed, why: the operator must be warned if the record is unprotected}

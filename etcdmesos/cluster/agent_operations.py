@@ -24,8 +24,8 @@ from etcdmesos.cluster.state.agents import (
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.errors import InvariantBroken
-from etcdmesos.mesos import operations as mesos
 from etcdmesos.mesos.offers import Offer
+from etcdmesos.mesos.operations import APPLIED, claimed_amount
 from etcdmesos.statemachine.context import event_of
 
 SETTLE_SECONDS = 70.0
@@ -65,7 +65,7 @@ def send_accept(context: Context, agent_id: str, command: c.Launch | c.DestroyVo
     if not may_operate(model, agent_id, context.now):
         raise InvariantBroken(f"an operation would be sent to the unsettled agent {agent_id}")
     agent = model.mesos.agents[agent_id].listed
-    amount = mesos.claimed_amount(agent.reserved, model.record.installation_id)
+    amount = claimed_amount(agent.reserved, model.record.installation_id)
     operations = open_operations(model.record)
     for operation in command.operations:
         amount += operation.change
@@ -109,11 +109,9 @@ def handle_operation_updated(context: Context) -> Context:
     if not context.model.may_change_record:
         return context
     operations = open_operations(context.model.record)
-    if status.state == mesos.APPLIED:
+    if status.state == APPLIED:
         operations = [evolve(o, applied=True) if o.id == status.id else o for o in operations]
-    elif status.state in (*mesos.REFUSED, *mesos.UNKNOWN):
-        operations = [o for o in operations if o.id != status.id or o.applied]
-    context = _save(context, operations)
+    context = _save(context, (o for o in operations if not o.is_undone_by(status)))
     return context.emit(c.AcknowledgeOperation(status=status)) if status.uuid else context
 
 
@@ -164,7 +162,7 @@ def _compare_with_master(context: Context, operation_id: str) -> Context:
         return _save(context, others)
     registered_since = view.listed.reregistered_at != last.reregistered_at
     may_be_wrong = not registered_since if last.forgotten else registered_since
-    amount = mesos.claimed_amount(view.listed.reserved, model.record.installation_id)
+    amount = claimed_amount(view.listed.reserved, model.record.installation_id)
     if may_be_wrong and round(amount, 3) != last.amount_after:
         others.append(evolve(last, forgotten=True, reregistered_at=view.listed.reregistered_at))
     return _save(context, others)

@@ -20,6 +20,7 @@ from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import Decline, ReadAgents, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member
@@ -139,7 +140,7 @@ def _decline_offers(
     later_retries = without(model.offers_to_decline, *due_retries)
     # A restart may wait for the rest of its resources, and its machine may have a new address.
     restarts = {i for plan in restart_plans(model, context.now) for i in plan.placement.offer_ids}
-    wanted = model.reserved_offers().union(chosen, restarts, _offers_awaiting_read(model))
+    wanted = model.reserved_offers().union(chosen, restarts, _offers_awaiting_master(model))
     unneeded = [
         offer_id
         for offer_id, held in model.offers.items()
@@ -159,9 +160,12 @@ def _decline_offers(
     )
 
 
-def _offers_awaiting_read(model: Model) -> Collection[str]:
-    """Return all held offers while agents are being read, as the answer may change a choice."""
-    return model.offers if model.under_way(ReadAgents) else ()
+def _offers_awaiting_master(model: Model) -> Collection[str]:
+    """Return the held offers whose use may depend on an answer that Mesos is about to give."""
+    if model.under_way(ReadAgents):
+        return model.offers
+    busy = {o.agent_id for o in open_operations(model.record) if not o.forgotten}
+    return [offer_id for offer_id, held in model.offers.items() if held.offer.agent_id in busy]
 
 
 def _refusal_seconds(model: Model) -> float:

@@ -36,7 +36,6 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, StoreLink
 from etcdmesos.etcd.errors import UNHEALTHY_CLUSTER_ERROR
 from etcdmesos.etcd.failures import failure_kind
-from etcdmesos.mesos.resources import claims_in
 from etcdmesos.mesos.tasks import TaskState, TaskStatus
 from etcdmesos.statemachine.asking import exponential_backoff
 
@@ -208,23 +207,9 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
     )
 
 
-def _handle_destroy_volumes_result(context: Context, command: c.Command) -> Context:
-    """If destroying volumes has failed, arrange to try again when Mesos next offers them."""
-    assert isinstance(command, c.DestroyVolumes)
-    if isinstance(context.event, e.CommandDone):
-        return context
-    member_names = {claim.member for claim in claims_in(command.volumes)}
-    # Clear the time of the request, or the volumes would soon count as destroyed.
-    volumes = tuple(
-        evolve(volume, destroy_requested_at=0.0) if volume.member in member_names else volume
-        for volume in context.model.record.former_volumes
-    )
-    return _decline_later(context.update_record(former_volumes=volumes), command.offer_ids)
-
-
 def _handle_decline_result(context: Context, command: c.Command) -> Context:
-    """Retry a DECLINE that may not have reached the master."""
-    assert isinstance(command, c.Decline)
+    """Decline the offers of a call that may not have reached the master."""
+    assert isinstance(command, c.Decline | c.DestroyVolumes)
     if isinstance(context.event, e.CommandDone):
         return context
     return _decline_later(context, command.offer_ids)
@@ -383,7 +368,7 @@ _RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]]
     c.ListSandbox: handle_sandbox_not_listed,
     c.Launch: _handle_launch_result,
     c.Decline: _handle_decline_result,
-    c.DestroyVolumes: _handle_destroy_volumes_result,
+    c.DestroyVolumes: _handle_decline_result,
     c.Reconcile: _handle_reconcile_result,
     c.Suppress: _handle_suppress_result,
     c.Revive: _handle_revive_result,

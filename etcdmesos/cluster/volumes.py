@@ -16,12 +16,15 @@ from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
+from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import Reconcile
+from etcdmesos.cluster.state.events import OperationUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
 from etcdmesos.cluster.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, claims_in, volume_id
+from etcdmesos.statemachine.context import event_of
 
 VOLUME_REOFFER_SECONDS = 5.0
 """Mesos offers an existing volume within this many seconds, also after a failed destruction."""
@@ -261,10 +264,10 @@ def _destroy_offered(context: Context, offer: Offer) -> Context:
     command = gate.release_resources(model, offer, now)
     if command is None:
         return context
+    owners = {claim.member for claim in claims_in((*command.volumes, *command.reserved))}
     context, must_wait = check_agents(context, [offer])
     if must_wait:
-        return context
-    owners = {claim.member for claim in claims_in((*command.volumes, *command.reserved))}
+        return _search_again(context, owners)
     volumes = tuple(
         # The machine may have a new agent ID, on which the operations must be awaited.
         evolve(volume, destroy_requested_at=model.unix_time(now), agent_id=offer.agent_id)
@@ -275,6 +278,27 @@ def _destroy_offered(context: Context, offer: Offer) -> Context:
     context = context.update_record(former_volumes=volumes)
     context = context.update(offers=without(model.offers, offer.id))
     return send_accept(context, offer.agent_id, command)
+
+
+def retry_lost_release(context: Context) -> Context:
+    """Look for an agent's volumes again if its DESTROY or UNRESERVE has had no effect."""
+    status, record = event_of(context, OperationUpdated).status, context.model.record
+    if not (status.id.startswith(("destroy", "unreserve")) and context.model.may_change_record):
+        return context
+    agents = [o.agent_id for o in open_operations(record) if o.is_undone_by(status)]
+    return _search_again(context, [v.member for v in record.former_volumes if v.agent_id in agents])
+
+
+def _search_again(context: Context, names: Collection[str]) -> Context:
+    """Stop presuming that these members' volumes are destroyed, and request offers for them."""
+    unix_now = context.model.unix_time(context.now)
+    volumes = tuple(
+        evolve(volume, destroy_requested_at=0.0, keep_until=unix_now)
+        if volume.member in names and volume.destroy_requested_at
+        else volume
+        for volume in context.model.record.former_volumes
+    )
+    return context.update_record(former_volumes=volumes)
 
 
 def _forget_gone_volumes(context: Context) -> Context:

@@ -84,9 +84,34 @@ def test_a_volume_is_not_destroyed_again_while_the_first_result_is_missing(takeo
     assert releases_after(stage, "") == 1
     assert releases_after(stage, f"registers a\n{takeover}tick 75\noperations pending a\n") == 1
     assert "etcd-1" in [volume.member for volume in stage.model.record.former_volumes]
-    assert releases_after(stage, "operations dropped a\n") == 2
+    assert releases_after(stage, "tick 11\noperations dropped a\n") == 2
     first, second = sent(stage, c.DestroyVolumes)
     assert {each.id for each in first.operations}.isdisjoint(each.id for each in second.operations)
+
+
+@pytest.mark.parametrize("result", ["dropped", "error", "unknown"])
+def test_a_volume_whose_destruction_had_no_effect_is_not_forgotten(result):
+    stage = uninstalling()
+    releases_after(stage, "")
+    stage.play(f"tick 20\noperations {result} a\ntick 20")
+    assert "etcd-1" in [volume.member for volume in stage.stored.former_volumes]
+
+
+def test_an_offer_that_comes_before_the_last_result_is_used_right_after_it():
+    """Mesos offers an executor's resources a moment after those of its task."""
+    stage = uninstalling()
+    releases_after(stage, "")
+    assert releases_after(stage, "tick 1\n") == 1
+    stage.play("tick 1\napplies a")
+    assert len(sent(stage, c.DestroyVolumes)) == 2
+
+
+def test_what_was_offered_during_a_long_wait_for_a_result_is_not_forgotten():
+    stage = uninstalling()
+    releases_after(stage, "")
+    releases_after(stage, "tick 1\n")
+    stage.play("tick 11\napplies a\ntick 10")
+    assert "etcd-1" in [volume.member for volume in stage.stored.former_volumes]
 
 
 def test_the_master_is_asked_about_a_result_only_once_the_agent_has_settled():

@@ -6,6 +6,7 @@ from attrs import asdict, evolve, frozen
 
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.mesos.machines import ListedAgent
+from etcdmesos.mesos.operations import REFUSED, UNKNOWN, OperationStatus
 
 _KEY = "operations"
 
@@ -34,6 +35,10 @@ class OpenOperation:
     applied: bool = False
     forgotten: bool = False
     """Whether the master lists the agent's resources as if it had not applied the operation."""
+
+    def is_undone_by(self, status: OperationStatus) -> bool:
+        """Return whether `status` says that the operation has no effect.  The first result wins."""
+        return status.id == self.id and status.state in (*REFUSED, *UNKNOWN) and not self.applied
 
 
 def open_operations(record: Record) -> list[OpenOperation]:
