@@ -49,6 +49,7 @@ from tests.chaos.faults import (
 )
 from tests.chaos.order import order_violations
 from tests.support.gray_failures import slow_disk_blocker
+from tests.support.mesos_aborts import aborts_below
 
 EVERY, PAUSE = 20.0, 0.04
 OVERLAP_CHANCE = 0.5
@@ -117,6 +118,7 @@ class Run:
             except NotRecovered as error:
                 self.violations.append(str(error))
             finally:
+                self.violations += aborts_below(folder / "run")
                 self._check_reports(cluster)
                 if self.violations or evidence is None:
                     self._save_logs(folder, cluster, evidence)

@@ -133,5 +133,7 @@ def machines(
             if apart and small_disks:
                 agent.folder.mkdir(parents=True)
                 stack.enter_context(disk(agent.folder, _DISK_SIZE))
+                # The reason for an abort must reach the log even if the disk is full.
+                (agent.folder / "log").symlink_to(folder / f"{agent.folder.name}.output")
             running.hosts[-1].start()
         yield running

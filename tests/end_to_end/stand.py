@@ -21,6 +21,7 @@ from tests.end_to_end import diagnosis
 from tests.support import real_mesos, waiting
 from tests.support.fetching import PROJECT
 from tests.support.free_ports import block_of_ports
+from tests.support.mesos_aborts import aborts_below, fail_on
 from tests.support.real_etcd import VERSIONS
 from tests.support.waiting import LIMIT, TimedOut
 
@@ -152,6 +153,7 @@ def etcd_mesos_local(folder: Path, *arguments: str, mesos: str = PRESENT_MESOS) 
             raise
         finally:
             daemon.end()
+            fail_on(aborts_below(folder / "run"))
 
 
 def read_mesos_addresses(daemon: Daemon) -> tuple[str, str]:

@@ -20,6 +20,7 @@ class Bed:
         self.network = network
         self.machines = machines
         self._dropped: list[str] = []
+        self._aborts: list[str] = []
 
     def __getitem__(self, name: str) -> Machine:
         return {machine.name: machine for machine in self.machines}[name]
@@ -61,6 +62,7 @@ class Bed:
         """Switch the machines off for good, and boot new ones with the same names."""
         self.power_off(machines)
         for machine in machines:
+            self._aborts += machine.take_aborts()
             self.machines.remove(machine)
             machine.delete()
             self.machines.append(Machine(machine.host))
@@ -89,6 +91,14 @@ class Bed:
             if machine.is_on:
                 dropped += firewall.take_dropped(machine.host)
         return dropped
+
+    def take_aborts(self) -> list[str]:
+        """Return the aborts of Mesos since the last call, also on machines that were replaced."""
+        aborts = self._aborts
+        self._aborts = []
+        for found in in_parallel(Machine.take_aborts, self.machines):
+            aborts += found
+        return aborts
 
     def save_logs(self, folder: Path) -> None:
         in_parallel(lambda machine: machine.save_logs(folder), self.machines)

@@ -1,4 +1,4 @@
-"""Gives each story a healthy cluster, and checks the ledger, Prometheus and the firewalls after it.
+"""Gives each story a healthy cluster, and checks Mesos, the ledger, Prometheus and the firewalls.
 
 Stories share one installation, because it takes minutes.  After a failure, the logs are saved, and
 the next story gets new machines.
@@ -18,6 +18,7 @@ from tests.hosts.folders import FAILURES
 from tests.hosts.installation import Downloads
 from tests.hosts.run import is_isolated
 from tests.hosts.shell import report, write_file
+from tests.support.mesos_aborts import fail_on
 
 FAILED = pytest.StashKey[bool]()
 
@@ -47,10 +48,17 @@ class SharedBed:
             self.bed.save_logs(folder)
             report(f"the logs are in {folder}; firewalls dropped: {self.bed.take_dropped()}")
 
+    def check_for_aborts(self) -> None:
+        if self.bed:
+            fail_on(self.bed.take_aborts())
+
     def discard(self) -> None:
-        self.bed = None
-        self.cluster = None
-        self._stack.close()
+        try:
+            self.check_for_aborts()
+        finally:
+            self.bed = None
+            self.cluster = None
+            self._stack.close()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -94,22 +102,31 @@ def bed(cluster: Cluster) -> Bed:
 def pytest_runtest_call(item: pytest.Item):
     """Run the checks that end every story, as a part of the story."""
     started_at = time.time()
-    result = yield
-    if cluster := item.funcargs["shared_bed"].cluster:
-        cluster.wait_until_healthy()
-        acknowledged = len(cluster.ledger.acknowledged())
-        assert cluster.ledger.missing() == [], "acknowledged writes are missing"
-        prometheus.wait_for_scrapes(cluster.bed, members=SIZE)
-        if item.get_closest_marker("everyday"):
-            # Restarts of the schedulers add up over several stories.
-            pages = prometheus.pages_since(cluster.bed, started_at) - {"EtcdSchedulerCrashLooping"}
-            assert not pages, "an everyday procedure has paged"
-        assert cluster.bed.take_dropped() == [], "the manual's table of ports lacks these"
-        report(
-            f"all {acknowledged} acknowledged writes are there;"
-            f" the story's longest pause was {cluster.ledger.longest_pause(started_at):.1f} s"
-        )
+    shared = item.funcargs["shared_bed"]
+    try:
+        result = yield
+        if shared.cluster:
+            check_cluster(shared.cluster, started_at, item)
+    finally:
+        # Also after a failure, which an abort may have caused.
+        shared.check_for_aborts()
     return result
+
+
+def check_cluster(cluster: Cluster, started_at: float, story: pytest.Item) -> None:
+    cluster.wait_until_healthy()
+    acknowledged = len(cluster.ledger.acknowledged())
+    assert cluster.ledger.missing() == [], "acknowledged writes are missing"
+    prometheus.wait_for_scrapes(cluster.bed, members=SIZE)
+    if story.get_closest_marker("everyday"):
+        # Restarts of the schedulers add up over several stories.
+        pages = prometheus.pages_since(cluster.bed, started_at) - {"EtcdSchedulerCrashLooping"}
+        assert not pages, "an everyday procedure has paged"
+    assert cluster.bed.take_dropped() == [], "the manual's table of ports lacks these"
+    report(
+        f"all {acknowledged} acknowledged writes are there;"
+        f" the story's longest pause was {cluster.ledger.longest_pause(started_at):.1f} s"
+    )
 
 
 @pytest.hookimpl(wrapper=True)

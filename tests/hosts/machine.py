@@ -9,8 +9,9 @@ from pathlib import Path
 
 from tests.hosts import services
 from tests.hosts.folders import CACHE, DISKS, IMAGES
-from tests.hosts.layout import Host
+from tests.hosts.layout import Host, Role
 from tests.hosts.shell import TIMEOUT_SECONDS, run, wait_for, write_file
+from tests.support.mesos_aborts import aborts_in
 
 CGROUP = Path("/sys/fs/cgroup/etcd-mesos-" + hashlib.sha256(bytes(CACHE)).hexdigest()[:8])
 """The parent of the machines' cgroups.  Each checkout has its own."""
@@ -37,6 +38,7 @@ class Machine:
         self._root = self._folder / "root"
         self._cgroup = CGROUP / host.name
         self._nspawn: subprocess.Popen[bytes] | None = None
+        self._known_aborts: set[str] = set()
         for name in ("changes", "work", "root"):
             (self._folder / name).mkdir(parents=True)
         layers = ":".join(str(IMAGES / layer) for layer in services.LAYERS[host.role])
@@ -108,10 +110,22 @@ class Machine:
         remove_cgroup(self._cgroup)
         shutil.rmtree(f"/run/systemd/nspawn/propagate/{self.name}", ignore_errors=True)
 
+    def journal(self, *options: str) -> str:
+        """Return the journal of all boots.  That also works while the machine is off."""
+        return run("chroot", self._root, "journalctl", "--directory=/var/log/journal", *options)
+
+    def take_aborts(self) -> list[str]:
+        """Return how its Mesos master or agent has aborted since the last call."""
+        if self.host.role not in (Role.MASTER, Role.AGENT):
+            return []
+        lines = aborts_in(self.journal("--identifier=mesosd", "--output=cat", "--all"))
+        new = [line for line in lines if line not in self._known_aborts]
+        self._known_aborts.update(new)
+        return [f"Mesos aborted on {self.name}: {line}" for line in new]
+
     def save_logs(self, folder: Path) -> None:
         """Write the journal, and the logs in the sandboxes, to `folder`."""
-        journalctl = ("journalctl", "--directory=/var/log/journal", "--output=short-precise")
-        write_file(folder / f"{self.name}.log", run("chroot", self._root, *journalctl))
+        write_file(folder / f"{self.name}.log", self.journal("--output=short-precise"))
         sandboxes = "**/slaves/*/frameworks/*/executors/*/runs/*-*/std*"
         for log in self.path("/var/lib/mesos").glob(sandboxes):
             shutil.copy(log, folder / f"{self.name}.{log.parents[2].name}.{log.name}")

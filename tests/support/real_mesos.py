@@ -21,6 +21,7 @@ import pytest
 from etcdmesos.local_mesos.apache import ApacheMesos
 from tests.support.fetching import PROJECT, missing_server
 from tests.support.free_ports import block_of_ports, free_port
+from tests.support.mesos_aborts import aborts_below, fail_on
 
 LIBRARY = Path(os.environ.get("ETCD_MESOS_TEST_MESOS", PROJECT / ".cache" / "mesos"))
 
@@ -51,11 +52,13 @@ def mesos(
     master: Mapping[str, str] | None = None,
     agent: Mapping[str, str] | None = None,
     of_agent: Mapping[int, Mapping[str, str]] | None = None,
+    may_abort: bool = False,
 ) -> Iterator[ApacheMesos]:
     """Run a master and its agents during the block, and kill all their processes afterwards.
 
     `master` and `agent` are flags of mesos-master and mesos-agent.  `of_agent` has further flags by
     agent number, from 0.  Agent n is 127.0.0.(11+n), in rack r0 or r1, and offers 100 ports.
+    Unless `may_abort` is set, the test fails if a master or an agent has aborted.
     """
     require()
     master_defaults = {"allocation_interval": "100ms"}
@@ -84,3 +87,5 @@ def mesos(
                     *daemon.log().splitlines()[-30:],
                     sep="\n",
                 )
+            if not may_abort:
+                fail_on(aborts_below(folder))
