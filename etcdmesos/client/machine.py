@@ -18,6 +18,7 @@ from etcdmesos.config.master import MasterConfig
 from etcdmesos.mesos.machines import ListedAgent, MasterSummary, SummaryParser, names_host
 from etcdmesos.mesos.master_state import ListedFramework
 from etcdmesos.mesos.resources import claim_of, volume_id
+from etcdmesos.mesos.tasks import TaskState
 
 UNKNOWN = "unknown"
 
@@ -126,7 +127,9 @@ def _task_blockers(summary: MasterSummary) -> Iterator[Blocker]:
     agent_ids = {agent.id for agent in summary.agents}
     for framework in summary.frameworks:
         for task in framework.live_tasks:
-            if task.agent_id in agent_ids and CLUSTER in task.labels:
+            # An agent that was removed and returns reports its LOST tasks again, if they still run.
+            may_run = task.state is not TaskState.LOST
+            if may_run and task.agent_id in agent_ids and CLUSTER in task.labels:
                 former_member = task.labels.get(PREFIX + LEFTOVER)
                 yield Blocker(
                     kind="leftover" if former_member else "member",

@@ -178,7 +178,12 @@ ALIVE = (TaskState.STAGING, TaskState.STARTING, TaskState.RUNNING, TaskState.KIL
 MAY_RUN = (TaskState.UNREACHABLE, TaskState.LOST, TaskState.UNKNOWN)
 """In these states, Mesos has lost contact with the task, which may still be running."""
 
+REFUSED = (TaskState.ERROR, TaskState.DROPPED)
+"""These states are the master's answer to one ACCEPT call, and not a report about the task.  They
+prove that the task is dead only because no task ID is ever accepted twice."""
+
 DEAD = (
+    *REFUSED,
     TaskState.FINISHED,
     TaskState.FAILED,
     TaskState.KILLED,
@@ -191,10 +196,6 @@ PRESUMED_GONE = (TaskState.GONE, TaskState.GONE_BY_OPERATOR)
 """The master may report these DEAD states although no exit was observed: the agent does not know
 the task, or an operator marked the agent as gone.  The agent may only be cut off from the master,
 with the task still running."""
-
-REFUSED = (TaskState.ERROR, TaskState.DROPPED)
-"""These states are the master's answer to one ACCEPT call, and not a report about the task.  They
-prove that the task is dead only because no task ID is ever accepted twice."""
 
 
 _REMEDIES = {
@@ -304,7 +305,7 @@ class TaskStatus:
     @property
     def terminal(self) -> bool:
         """Return whether Mesos considers the task terminated.  Only `dead` proves that it is."""
-        return self.state in DEAD or self.state in REFUSED
+        return self.state in DEAD
 
     @property
     def presumed_gone(self) -> bool:

@@ -8,15 +8,14 @@ from etcdmesos.mesos.tasks import (
     DEAD,
     MAY_RUN,
     PRESUMED_GONE,
-    REFUSED,
     TaskState,
     TaskStatus,
 )
 
 
 def test_every_mesos_task_state_belongs_to_exactly_one_category() -> None:
-    """The categories are alive, possibly alive, dead, and never accepted."""
-    kinds = (ALIVE, MAY_RUN, DEAD, REFUSED)
+    """The categories are alive, possibly alive, and dead."""
+    kinds = (ALIVE, MAY_RUN, DEAD)
     assert all(sum(state in kind for kind in kinds) == 1 for state in TaskState)
 
 
@@ -24,14 +23,14 @@ def test_every_mesos_task_state_belongs_to_exactly_one_category() -> None:
 def test_mesos_task_states_are_correctly_classified_as_dead_or_unreachable(
     state: TaskState,
 ) -> None:
-    """A task is dead if it has ended (`DEAD`) or was never accepted (`REFUSED`).
+    """A task is dead if it has ended or was never accepted (`DEAD`).
 
     The two GONE states (`PRESUMED_GONE`) are an exception: no exit was observed, so they count as
     unreachable, like UNREACHABLE, LOST and UNKNOWN (`MAY_RUN`).
     """
     status = TaskStatus(task_id="t", state=state)
     assert (status.dead, status.unreachable) == (
-        state in (*DEAD, *REFUSED) and state not in PRESUMED_GONE,
+        state in DEAD and state not in PRESUMED_GONE,
         state in (*MAY_RUN, *PRESUMED_GONE),
     )
 

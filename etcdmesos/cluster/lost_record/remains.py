@@ -19,7 +19,7 @@ from etcdmesos.cluster.tasks.labels import Labels
 from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task, unread_leftover
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.resources import claim_of
-from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE
+from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE, REFUSED
 
 
 @frozen(kw_only=True)
@@ -157,13 +157,14 @@ def _members_from_idle_volumes(state: MasterState, framework_id: str) -> tuple[M
     )
 
 
-def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, int, int]:
-    """Return a sort key that puts running tasks after exited ones, and newer after older.
+def _recency_key(labelled: tuple[ListedTask, Labels]) -> tuple[bool, bool, int, int]:
+    """Return a sort key that orders tasks as refused, exited, running, and then oldest first.
 
     Several tasks may have had the same address.  The task that uses it now must come last.
     """
     task, labels = labelled
-    return task.state in (*ALIVE, *MAY_RUN), labels.number, task_number(task.id)
+    may_run = task.state in (*ALIVE, *MAY_RUN)
+    return may_run, task.state not in REFUSED, labels.number, task_number(task.id)
 
 
 def recorded_task(task: ListedTask) -> RecordedTask:
@@ -236,5 +237,8 @@ def _members_from_latest_tasks(inventory: MesosInventory) -> dict[str, Member]:
             # launch, not the data's, which is therefore unknown (0).
             reader = evolve(recorded, launch_config={READS_ONLY_KEY: "true"})
             member = evolve(member, generation=0, tasks=(reader,))
-        members[member.name] = evolve(member, sandbox=recorded.sandbox(inventory.framework.id))
+        sandbox = recorded.sandbox(inventory.framework.id)
+        if task.state in REFUSED and member.name in members:
+            sandbox = members[member.name].sandbox  # the task never took the data over
+        members[member.name] = evolve(member, sandbox=sandbox)
     return members

@@ -16,6 +16,7 @@ from tests.cli.ctl.masters import agent, framework, master_responses, write_clus
 from tests.cli.ctl.operating import cluster_after
 from tests.cluster import make
 from tests.support.admin_stand import scheduler
+from tests.support.task_states import STATES
 
 NO_SCHEDULER = "http://127.0.0.1:1"
 
@@ -130,6 +131,22 @@ def test_a_task_that_its_scheduler_does_not_list_blocks_the_machine(stage, block
     etcd_framework = framework(stage.url, former, task_on("d", 9, state="TASK_STAGING"))
     blockers = blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")]))
     assert blockers == ["leftover etcd-8", "member etcd-9"]
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_a_task_blocks_its_machine_only_if_it_may_run(stage, blockers_on, state):
+    """`/tasks` also lists completed tasks, for as long as the master remembers them."""
+    etcd_framework = framework(stage.url, task_on("d", 9, state=state))
+    blockers = blockers_on("host-d", master_responses(etcd_framework, agents=[agent("d")]))
+    assert blockers == ["member etcd-9"] * STATES[state].blocks_machine
+
+
+def test_a_lost_task_blocks_until_its_agent_is_back_and_does_not_report_it(stage, blockers_on):
+    lost, running = task_on("d", 9, state="TASK_LOST"), task_on("d", 9)
+    away = master_responses(framework(stage.url, lost), agents=[agent("d", active=False)])
+    assert blockers_on("host-d", away) == ["unknown"]
+    back = master_responses(framework(stage.url, lost, running), agents=[agent("d")])
+    assert blockers_on("host-d", back) == ["member etcd-9"]
 
 
 @pytest.mark.parametrize(("released", "blockers"), [(False, ["leftover etcd-9"]), (True, [])])
