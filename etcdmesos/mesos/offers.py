@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
-from attrs import frozen
+from attrs import field, frozen
 
 from etcdmesos.mesos import json_text
 from etcdmesos.mesos.resources import Json, Resource, ResourceTotals, resource_totals
@@ -51,6 +51,11 @@ class InverseOffer:
         )
 
 
+def _agents_own(resources: tuple[Resource, ...]) -> tuple[Resource, ...]:
+    """Drop the disks of CSI providers, which no operation may mix with an agent's own resources."""
+    return tuple(resource for resource in resources if "provider_id" not in resource.tags)
+
+
 @frozen(kw_only=True)
 class Offer:
     """An offer of one agent's resources.
@@ -63,7 +68,7 @@ class Offer:
     agent_id: str
     hostname: str
     address: str
-    resources: tuple[Resource, ...]
+    resources: tuple[Resource, ...] = field(converter=_agents_own)
     attributes: Mapping[str, str]
     region: str = ""
     zone: str = ""

@@ -64,6 +64,12 @@ def reserved_for(role):
     return {"agent": agent, "sandbox_cpu_limit": 8}
 
 
+def with_csi_disk(**fields):
+    disk = scalar("disk", 99_000, "etcd") | {"provider_id": {"value": "a plugin"}} | fields
+    return {"agent": {"reserved_resources_full": {"etcd": [disk]}}}
+
+
+CSI_MOUNT = with_csi_disk(disk={"source": {"type": "MOUNT", "mount": {"root": "./csi"}}})
 REMOTE = {"agent": {"domain": region("far")}, "flags": {"domain": json.dumps(region("near"))}}
 GPUS = {"agent": {"resources": {"gpus": 1}}}
 DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
@@ -83,6 +89,8 @@ DOWN = MachineWindow(ip="10.0.0.1", window=Unavailability(start=0, end=200))
         (REMOTE, "excluded by their remote region"),
         (reserved_for("web"), "excluded by cpus < 8"),
         ({"volume_size": 4096}, "excluded by root disk"),
+        ({**with_csi_disk(), "sandbox_disk_limit": 8000}, "excluded by disk < 8000"),
+        ({**CSI_MOUNT, "volume_size": 512, "volume_type": "mount"}, "excluded by mount disk"),
         ({"constraints": ("level:UNIQUE",)}, "only 1 of 3"),
         ({"schedule": [DOWN]}, "excluded by maintenance"),
         ({"quota": {"cpus": 2}}, "cpus 2 left in its quota, but the members need 3"),

@@ -168,6 +168,47 @@ def test_a_forgotten_volume_is_created_only_on_its_former_disk(kind, saved, offe
     assert (placement and disk_root(placement.volume)) == chosen
 
 
+def csi_disks() -> list[Resource]:
+    """Return a large disk of each kind that a resource provider may offer."""
+    provider = {"provider_id": {"value": "a plugin"}}
+    sources = [
+        *({"type": kind, "profile": "fast"} for kind in ("RAW", "BLOCK")),
+        *({"type": kind.upper(), kind: {"root": "./csi"}} for kind in ("path", "mount")),
+    ]
+    with_source = (scalar("disk", 9000.0, disk={"source": one}, **provider) for one in sources)
+    return [scalar("disk", 9000.0, **provider), *with_source]
+
+
+def own_disks(kind: VolumeType) -> list[Resource]:
+    if kind is VolumeType.ROOT:
+        return [scalar("disk", 1280.0)]
+    source = {"type": kind.name, kind.value: {"root": "/own"}}
+    return [scalar("disk", 256.0), scalar("disk", 1024.0, disk={"source": source})]
+
+
+@pytest.mark.parametrize("kind", [None, *VolumeType])
+def test_disks_of_a_csi_provider_hold_neither_a_sandbox_nor_a_volume(kind):
+    """None is a cluster without volumes.  Mesos drops a RESERVE that includes such a disk."""
+    settings = evolve(SETTINGS, volumes=kind and evolve(SETTINGS.volumes, type=kind))
+    disks = own_disks(kind or VolumeType.ROOT)
+    alone = choose_placements([offer_with_disks(*disks)], 1, settings)
+    assert alone
+    assert choose_placements([offer_with_disks(*csi_disks(), *disks)], 1, settings) == alone
+    for too_few in (disks[1:], disks[:-1]):
+        assert not choose_placements([offer_with_disks(*csi_disks(), *too_few)], 1, settings)
+
+
+def test_a_csi_disk_does_not_hide_the_only_path_disk_of_a_forgotten_volume():
+    settings = evolve(SETTINGS, volumes=evolve(SETTINGS.volumes, type=VolumeType.PATH))
+    offers = [offer_with_disks(*csi_disks(), *own_disks(VolumeType.PATH))]
+    (first,) = choose_placements(offers, 1, settings)
+    member = new_member(first, 1, 1, settings)
+    member = evolve(member, tasks=(evolve(member.tasks[0], launch_config={}),))
+    claim = RECORD.claim_of("etcd-1")
+    placement = restart_placement(offers, member, settings, claim, recreates_volume=True)
+    assert disk_root(placement.volume) == "/own"
+
+
 def test_the_member_that_owns_a_reservation_is_identified_by_its_labels_alone() -> None:
     """Reservations of others have other labels, or none."""
     claim = Claim(framework_id="fw", cluster="c", member="etcd-1")

@@ -64,8 +64,6 @@ def _can_hold_volume(disk: Resource, volume_settings: VolumeSettings) -> bool:
     # `tags` has the other fields of Mesos' Resource message.  A claim is a member's reservation.
     if disk.name != "disk" or "revocable" in disk.tags or claim_of(disk) is not None:
         return False
-    if "provider_id" in disk.tags:
-        return False  # managed by a CSI plugin: Mesos creates volumes there in another way
     return (
         not volume_id(disk)
         and disk_type(disk) == volume_settings.type.value
