@@ -9,6 +9,7 @@ from collections.abc import Collection
 from attrs import evolve
 
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
+from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.new_cluster import (
     is_half_rebuilt,
     is_new,
@@ -112,6 +113,7 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     urgent = (
         needed
         or context.model.store.rebuilding
+        or (context.model.record.uninstalling and mesos.master_state is None)
         or (blocker is not None and state_is_incomplete)
         or _may_have_been_replaced(context.model)
         or _agent_list_needed(context.model)
@@ -230,10 +232,10 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
     mesos = context.model.mesos
     model = context.model
     unreachable = [task_id for task_id, view in model.task_views.items() if view.unreachable]
-    if mesos.unreconciled_tasks or not unreachable:
-        return context
     tasks = _task_and_agent_ids(model, unreachable)
-    if not tasks:
+    if model.record.uninstalling:  # It also waits for the tasks of former members.
+        tasks = tuple(lost_tasks(model).items())
+    if not tasks or mesos.unreconciled_tasks:
         return context
     if context.now < mesos.reconcile_unreachable_at:
         return context.wake_by(mesos.reconcile_unreachable_at)

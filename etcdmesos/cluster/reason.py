@@ -945,6 +945,10 @@ class Code(enum.Enum):
 
     # Uninstalling
     UNINSTALLING = "uninstalling the cluster: waiting for {tasks} to stop"
+    TASKS_UNREACHABLE = (
+        "uninstalling the cluster: waiting for agents {agents}, where {tasks} may still run: bring "
+        "the agents back, or mark them gone in Mesos if they will never return"
+    )
     DESTROYING_VOLUMES = (
         "uninstalling the cluster: waiting for {hosts} to offer the volumes of {members}, which "
         "will be destroyed"

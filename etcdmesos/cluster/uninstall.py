@@ -4,13 +4,13 @@ Another scheduler must be able to continue at any point.  So the operator's requ
 the first task is killed, and the result of each step is visible in Mesos or in the record store.
 """
 
-from collections.abc import Iterable
-
 from attrs import evolve
 
 from etcdmesos.cluster.agent_operations import SETTLE_SECONDS
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
+from etcdmesos.cluster.health.probes import plan_probes
 from etcdmesos.cluster.queries.agents import all_settled_at
+from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, StopTask
 from etcdmesos.cluster.snapshot_download import revoke_download_url
@@ -19,17 +19,18 @@ from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
+from etcdmesos.mesos.tasks import ALIVE, TaskStatus
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
 def plan_uninstall(context: Context) -> Context:
     """Stop all tasks, destroy their volumes, remove the framework, and delete the record.
 
-    Tasks and volumes each get a deadline, after which the framework is removed anyway.  The record
-    is deleted only if this process was started with -uninstall: without a record, a standby or a
+    Volumes get a deadline, but every task must end before the framework is removed.  The record is
+    deleted only if this process was started with -uninstall: without a record, a standby or a
     restarted scheduler would bootstrap a new cluster.
     """
-    context = revoke_download_url(context)
+    context = _take_listed_tasks(revoke_download_url(context))
     model = context.model
     if model.under_way(Teardown):
         return context
@@ -44,18 +45,33 @@ def plan_uninstall(context: Context) -> Context:
         if still_marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
             return context
         return gate.tear_down(context)  # Only the record is left to delete.
+    if any(map(model.record.member_of_task, lost_tasks(model))):
+        context = plan_probes(context)  # `declare-dead` accepts only a member whose probes fail.
     remaining_tasks = tasks_to_stop(model)
     kill_timeout = model.settings.grace + model.settings.kill_again
     task_deadline = model.phase_since + 2 * kill_timeout
+    for task in remaining_tasks.values():
+        context = gate.stop_task(context, task)
     if remaining_tasks and context.now < task_deadline:
-        return _stop_tasks(context, remaining_tasks.values()).wake_by(task_deadline)
+        return context.wake_by(task_deadline)
     context = _release_member_volumes(context)
     volumes = context.model.record.former_volumes
     volume_deadline = _volume_deadline(context.model, task_deadline)
     if volumes and context.now < volume_deadline:
-        # A task that has returned with its agent would keep its volume in use.
-        return _stop_tasks(context, remaining_tasks.values()).wake_by(volume_deadline)
-    return context if still_marking_backups else gate.tear_down(context)
+        return context.wake_by(volume_deadline)
+    return context if still_marking_backups or remaining_tasks else gate.tear_down(context)
+
+
+def _take_listed_tasks(context: Context) -> Context:
+    """Move our unreachable tasks from the master's state to the model, which may lack old ones."""
+    model, state = context.model, context.model.mesos.master_state
+    if state is None or not state.frameworks:
+        return context
+    own = (t for f in state.frameworks if f.id == model.record.framework_id for t in f.tasks)
+    listed = (TaskStatus(task_id=t.id, agent_id=t.agent_id, state=t.state) for t in own)
+    tasks = {status.task_id: status for status in listed if status.unreachable} | dict(model.tasks)
+    mesos = evolve(model.mesos, master_state=evolve(state, frameworks=()))
+    return context.update(tasks=tasks, mesos=mesos)
 
 
 def _volume_deadline(model: Model, task_deadline: float) -> float:
@@ -69,13 +85,6 @@ def _volume_deadline(model: Model, task_deadline: float) -> float:
     # An agent that has just returned gets time to settle and make an offer, but only once.
     settled_at = min(all_settled_at(model), deadline + SETTLE_SECONDS)
     return max(deadline, settled_at + 2 * model.settings.refuse)
-
-
-def _stop_tasks(context: Context, tasks: Iterable[StopTask]) -> Context:
-    """Kill each of `tasks`, if the safety rules (`gate`) allow it."""
-    for task in tasks:
-        context = gate.stop_task(context, task)
-    return context
 
 
 def _release_member_volumes(context: Context) -> Context:
@@ -97,17 +106,8 @@ def _release_member_volumes(context: Context) -> Context:
 
 
 def tasks_to_stop(model: Model) -> dict[str, StopTask]:
-    """Return a StopTask, by task ID, for each reachable task that may still be running.
-
-    Mesos kills an unreachable task when its agent returns, because the framework is gone by then.
-    """
-    recorded = {
-        task.id: StopTask.of(task)
-        for member in model.record.members
-        for task in member.tasks
-        if not model.known_dead(task.id) and not model.task_view(task.id).unreachable
-    }
-    return {
-        **recorded,
-        **{task_id: StopTask.of(status) for task_id, status in model.stray_tasks().items()},
-    }
+    """Return a StopTask, by task ID, for each task that may be running on a registered agent."""
+    recorded = (task for member in model.record.members for task in member.tasks)
+    silent = (task for task in recorded if task.id not in model.tasks)
+    alive = (status for status in model.tasks.values() if status.state in ALIVE)
+    return {act.task_id: act for act in map(StopTask.of, (*alive, *silent))}

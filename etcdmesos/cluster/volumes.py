@@ -12,6 +12,7 @@ from attrs import evolve
 from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
 from etcdmesos.cluster.queries.agents import blocked_agents
+from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
@@ -343,6 +344,7 @@ def _is_gone(
     missing_at_uninstall = (
         model.record.uninstalling
         and volume.agent_id in offering_agents
+        and volume.agent_id not in lost_tasks(model).values()
         and all(kill.agent_id != volume.agent_id for kill in model.pending_kills.values())
     )
     if volume.started:

@@ -236,7 +236,9 @@ def uninstall(world: World) -> None:
         world.mesos.reactivate_agent(agent)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     until = world.clock.now + UNINSTALL_TIMEOUT_SECONDS
-    world.clock.run_while(lambda: world.ledger.saved_record is not None, until)
+    while world.ledger.saved_record is not None and world.clock.now < until:
+        world.operator.give_up_lost_agents()
+        world.run(POLL_SECONDS)
     for scheduler in world.schedulers:
         scheduler.supervised = False  # there is nothing left to uninstall
     world.run(STABLE_SECONDS)

@@ -167,8 +167,8 @@ def master_state(
 ) -> MasterState:
     """Return a master's state.  `others` maps each framework ID to its task IDs.
 
-    A task ID with a leading `-` has failed.  The entry `+` means that the framework has tasks that
-    the master hides.  `labels` maps task IDs to their labels.
+    A task ID with a leading `-` has failed, and one with `?` is unreachable.  The entry `+` means
+    that the framework has tasks that the master hides.  `labels` maps task IDs to their labels.
     """
 
     def tasks(ids: Iterable[str], state: TaskState) -> tuple[ListedTask, ...]:
@@ -194,7 +194,8 @@ def master_state(
                 active=True,
                 connected=True,
                 uses_agents="+" in ids,
-                tasks=tasks((i for i in ids if i[0] not in "-+"), TaskState.RUNNING),
+                tasks=tasks((i for i in ids if i[0] not in "-+?"), TaskState.RUNNING)
+                + tasks((i[1:] for i in ids if i[0] == "?"), TaskState.UNREACHABLE),
                 completed=tasks((i[1:] for i in ids if i[0] == "-"), TaskState.FAILED),
             )
             for framework, ids in (others or {}).items()

@@ -810,7 +810,8 @@ class Stage(
         By default it has only the scheduler's own framework, without tasks.
 
         - `FRAMEWORK_ID=TASK,TASK`: A framework with this cluster's name, and its task IDs.  A
-          leading `-` marks a task that has failed.  `+` stands for tasks that the master hides.
+          leading `-` marks a task that has failed, and `?` an unreachable one.  `+` stands for
+          tasks that the master hides.
         - `outstanding=N`: The master still waits for this many agents.
         - `asked=N`: This is the response to a request from the Nth subscription.
         - `hidden`: The master hides the scheduler's own framework.

@@ -261,8 +261,26 @@ def test_uninstall_waits_briefly_for_the_volumes_of_lost_agents() -> None:
     assert "tear the framework down" in stage.play("tick 20")
 
 
-@pytest.mark.parametrize("absent", ["unreachable", "gone_by_operator"])
-def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
+@pytest.mark.parametrize("back", ["running", "gone"])
+def test_an_uninstall_waits_again_for_the_volume_of_an_agent_that_returns_late(back: str) -> None:
+    stage = cluster_with_volumes()
+    output = stage.play(f"""\
+        operator uninstall
+        tick 1
+        etcd
+        unreachable etcd-1
+        gone_by_operator etcd-2 etcd-3
+        tick 300
+        offers a
+        {back} etcd-1 reconciled
+        killed etcd-1
+        tick 5""")
+    assert "tear the framework down" not in output
+    assert "destroy" in stage.play("offers a:volume=etcd-1")
+
+
+@pytest.mark.parametrize("last_state", ["killed", "gone_by_operator"])
+def test_an_uninstall_names_the_volumes_on_absent_agents(last_state: str) -> None:
     """They appear in the status, in the history, and in the last line that -uninstall prints."""
     stage = cluster_with_volumes()
     # A bare `etcd` means that no member responds to probes.
@@ -270,7 +288,7 @@ def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
         operator uninstall
         tick 1
         etcd
-        {absent} etcd-1 etcd-2 etcd-3
+        {last_state} etcd-1 etcd-2 etcd-3
         tick 120""")
     stage.play("outcome done tear")
     named = "etcd-1.fw-1 on host-a, etcd-2.fw-1 on host-b, etcd-3.fw-1 on host-c"
@@ -284,6 +302,7 @@ def test_an_uninstall_names_the_volumes_on_absent_agents(absent: str) -> None:
 def test_an_uninstall_names_the_members_and_hosts_whose_volumes_remain() -> None:
     retired = evolve(with_retired_volumes(record_with_members(), 1, 2, 3), uninstalling=True)
     model = evolve(make.CONTROLLER.start(make.settings()), record=retired, phase="uninstalling")
+    model = evolve(model, mesos=evolve(model.mesos, master_state=make.master_state()))
     sentence = why(model, 1.0)
     for member in MEMBERS:
         assert member.name in sentence

@@ -44,7 +44,7 @@ from etcdmesos.cluster.state.record import (
 )
 from etcdmesos.cluster.unknown_data import with_reported_task
 from etcdmesos.mesos.containers import absolute_sandbox_path
-from etcdmesos.mesos.tasks import ALIVE, REFUSED, TaskState, TaskStatus
+from etcdmesos.mesos.tasks import ALIVE, MAY_RUN, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, parse_update_data
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.untrusted_text import truncate_name
@@ -79,6 +79,9 @@ def apply_status(context: Context, status: TaskStatus) -> Context:
     else:
         status = _with_earlier_details(context.model, previous, status)
         latest = _status_to_keep(previous, status)
+        is_back = previous.state in MAY_RUN and status.state not in MAY_RUN
+        if is_back and context.model.phase == "uninstalling":
+            context = context.update(phase_since=context.now)  # Its volume gets a new deadline.
     context = context.update(tasks={**known_tasks, status.task_id: latest})
     context = _match_unrecorded_task(context, status)
     context = _track_reachability(context, status)

@@ -7,7 +7,7 @@ from attrs import evolve
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
-from etcdmesos.mesos.tasks import TaskState, TaskStatus
+from etcdmesos.mesos.tasks import MAY_RUN, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import ExecutorState, Report
 
@@ -29,6 +29,17 @@ def statuses(model: Model, member: Member) -> list[TaskStatus]:
 def assumed_unreachable(model: Model, members: Iterable[Member]) -> list[str]:
     """Return the IDs of the tasks of `members` that count as unreachable without Mesos' report."""
     return [s.task_id for m in members for s in statuses(model, m) if s.source == ASSUMED]
+
+
+def lost_tasks(model: Model) -> dict[str, str]:
+    """Return the agent ID of each task that may be running out of the master's sight."""
+    # Only a member can be declared dead, and only an unreachable agent can be marked gone.
+    return {
+        task_id: status.agent_id
+        for task_id, status in model.tasks.items()
+        if status.state is TaskState.UNREACHABLE
+        or (status.state in MAY_RUN and model.record.member_of_task(task_id))
+    }
 
 
 def last_report(model: Model, member: Member) -> Report | None:

@@ -167,6 +167,8 @@ def _describe_consequence(model: Model, now: float, names: Sequence[str]) -> str
 
     This marks them as dead in a copy of the model, and applies the safety rules (`gate`) to it.
     """
+    if model.record.uninstalling:
+        return f"the uninstall would no longer wait for {', '.join(names)}"
     after = _with_members_dead(model, names, now)
     paused = "nothing else would happen until the pause ends" if model.active_pause(now) else ""
     if all(after.has_exited(member) for member in after.record.members):

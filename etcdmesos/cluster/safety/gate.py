@@ -7,7 +7,7 @@ leads and the record is the latest one.
 
 What may stop a member?
 
-- An uninstall that the operator asked for.
+- An uninstall that the operator asked for.  Its teardown waits for the tasks on lost agents.
 - A restart that the operator or a rollout asked for, a defragmentation, or the removal of a voter
   that serves: only while all voters serve (`budget.py`) and no more urgent operation is in progress
   (`operations.py`).  Such a voter is removed only if more serve than are wanted.
@@ -101,7 +101,7 @@ from etcdmesos.cluster.queries.launch_config import (
     current_launch_config,
 )
 from etcdmesos.cluster.queries.leftovers import stop_is_overdue
-from etcdmesos.cluster.queries.members import down_reason, statuses
+from etcdmesos.cluster.queries.members import down_reason, lost_tasks, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
 from etcdmesos.cluster.queries.protections import effective_protections
@@ -455,6 +455,12 @@ def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Ve
     return Wait(Reason(Code.VOLUME_MAY_BE_NEEDED, member=volume.member))
 
 
+def _may_tear_down(model: Model, _act: acts.TearDown, _now: float) -> Verdict:
+    """Grant a teardown unless an agent may return with our executor, which aborts the master."""
+    sees_all_tasks = model.mesos.master_state is not None and not lost_tasks(model)
+    return _grant_if(model.framework_uninstalled or (model.record.uninstalling and sees_all_tasks))
+
+
 def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
     """Grant deleting an expired backup unless a reseed or restore is in progress."""
     recovering = (Operation.RESTORE, Operation.RESEED, Operation.PREPARE_RESTORE)
@@ -534,7 +540,7 @@ _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
     acts.EvictLeftover: leftovers.may_evict,
     acts.DropLeftover: leftovers.may_drop,
     acts.DeleteOldBackup: _may_delete_backup,
-    acts.TearDown: lambda model, *_: _grant_if(model.record.uninstalling),
+    acts.TearDown: _may_tear_down,
 }
 
 

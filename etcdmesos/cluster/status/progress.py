@@ -20,7 +20,7 @@ from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.membership.planned_restart import in_restart_order
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.leaving_order import in_leaving_order
-from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.queries.members import external_members, lost_tasks
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.rollout.running import outdated_voters
@@ -368,12 +368,14 @@ def _rollback_progress(model: Model) -> Progress | None:
 
 def _uninstall_progress(model: Model, _now: float) -> Progress:
     """Return the steps of the uninstall for `status`, and how many of them are done."""
-    steps = ["stop the tasks", "remove the framework from Mesos"]
+    lost = ", ".join(lost_tasks(model).values())
+    remedy = f" (bring agents {lost} back, or mark them gone in Mesos)" if lost else ""
+    steps = [f"stop the tasks{remedy}", "remove the framework from Mesos"]
     if model.settings.run_mode is RunMode.UNINSTALL:
         steps.append("delete the record")
     if model.framework_uninstalled:
         done = 2
-    elif tasks_to_stop(model):
+    elif lost or tasks_to_stop(model):
         done = 0
     else:
         done = 1

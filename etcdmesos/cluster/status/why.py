@@ -30,6 +30,7 @@ from etcdmesos.cluster.queries.expiry import expiry_blocks_clients
 from etcdmesos.cluster.queries.health import Assessment, assess, health_unknown
 from etcdmesos.cluster.queries.members import (
     external_members,
+    lost_tasks,
     refuses_status,
     seconds_silent,
     statuses,
@@ -402,6 +403,10 @@ def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
         yield from ignored_origin_flags(model)
     elif remaining_tasks:
         yield Reason(Code.UNINSTALLING, tasks=remaining_tasks)
+    elif lost := lost_tasks(model):
+        yield Reason(Code.TASKS_UNREACHABLE, tasks=tuple(lost), agents=tuple(lost.values()))
+    elif model.mesos.master_state is None:
+        yield Reason(Code.WAITING_FOR_MASTER_STATE)
     elif volumes := model.record.former_volumes:
         members = tuple(volume.member for volume in volumes)
         hosts = tuple(dict.fromkeys(volume.hostname for volume in volumes))

@@ -12,6 +12,7 @@ from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.placement.places import choose_placements
+from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.versions import backup_version_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.rollout.running import outdated_voters
@@ -333,6 +334,18 @@ class Operator:
         off = {agent for agent in world.mesos.agents if not world.hosts[agent].up}
         if names := tuple(member.name for member in model.record.members if member.host in off):
             self.send(e.DeclareDeadAsked, members=names)
+
+    def give_up_lost_agents(self) -> None:
+        """Follow the advice of an uninstall that waits for agents, if they cannot return."""
+        mesos, model = self._world.mesos, self._world.scheduler.model
+        if model is None or Code.TASKS_UNREACHABLE not in self.reason_codes():
+            return
+        living = {mesos.agent_id(agent) for agent in mesos.agents if self._world.hosts[agent].up}
+        for task_id, agent_id in lost_tasks(model).items():
+            if agent_id in mesos.registry.unreachable.keys() - living:
+                mesos.master.dispatch(mesos.master.agents.mark_gone, agent_id)
+            elif agent_id not in living and (member := model.record.member_of_task(task_id)):
+                self.send(e.DeclareDeadAsked, members=(member.name,))
 
     def choose_restore_moment(self, pick: int) -> Moment:
         """Choose a point to restore to: an acknowledged write's revision, or a time near it."""
