@@ -942,8 +942,8 @@ class Stage(
             entry = evolve(entry, learner="learner" in options)
             self.etcd.members = (*self.etcd.members, entry)
         else:
-            removed_id = make.member_id(member)
-            self.etcd.members = tuple(x for x in self.etcd.members if x.id != removed_id)
+            removed_ids = (make.member_id(member), entry.id)
+            self.etcd.members = tuple(x for x in self.etcd.members if x.id not in removed_ids)
 
     def do_list(self) -> None:
         """`list`: Print etcd's member list."""

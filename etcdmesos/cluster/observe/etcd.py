@@ -17,6 +17,7 @@ from etcdmesos.cluster.queries.members import (
     statuses,
 )
 from etcdmesos.cluster.queries.quorum import learner
+from etcdmesos.cluster.queries.stale_record import is_newer_than_record, member_name
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.model import Context, WriteProbeView
@@ -152,6 +153,15 @@ def _save_foreign_voters(context: Context, listing: MemberList) -> Context:
     return context.update_record(foreign_voters=foreign_ids)
 
 
+def _skip_removed_names(context: Context, listing: MemberList) -> Context:
+    """Never reuse the name of a member that an outdated record lacked: its task may yet return."""
+    earlier = context.model.membership.member_list or listing
+    for name in {m.name for m in earlier.members} - {m.name for m in listing.members}:
+        if member_name(name) == name and is_newer_than_record(context.model.record, name):
+            context = context.update_record(next_member=int(name.removeprefix("etcd-")) + 1)
+    return context
+
+
 def _save_ids_of_silent_members(context: Context, listing: MemberList) -> Context:
     """Save the IDs of first members that serve according to their executors, but answer no probe.
 
@@ -189,7 +199,7 @@ def _update_external_members(context: Context, listing: MemberList) -> Context:
 def handle_members_listed(context: Context) -> Context:
     """Keep etcd's member list, which a quorum has confirmed, and schedule the next read."""
     listing = event_of(context, e.MembersListed).members
-    context = _save_foreign_voters(context, listing)
+    context = _skip_removed_names(_save_foreign_voters(context, listing), listing)
     context = _save_ids_of_silent_members(context, listing)
     context = _update_external_members(context, listing)
     view = context.model.membership
