@@ -947,7 +947,8 @@ class Code(enum.Enum):
     UNINSTALLING = "uninstalling the cluster: waiting for {tasks} to stop"
     TASKS_UNREACHABLE = (
         "uninstalling the cluster: waiting for agents {agents}, where {tasks} may still run: bring "
-        "the agents back, or mark them gone in Mesos if they will never return"
+        "the agents back, or mark them gone in Mesos if they will never return; if Mesos no longer "
+        "knows an agent, stop its member yourself and run etcd-mesos-ctl declare-dead for it"
     )
     DESTROYING_VOLUMES = (
         "uninstalling the cluster: waiting for {hosts} to offer the volumes of {members}, which "

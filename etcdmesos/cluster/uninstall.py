@@ -108,6 +108,5 @@ def _release_member_volumes(context: Context) -> Context:
 def tasks_to_stop(model: Model) -> dict[str, StopTask]:
     """Return a StopTask, by task ID, for each task that may be running on a registered agent."""
     recorded = (task for member in model.record.members for task in member.tasks)
-    silent = (task for task in recorded if task.id not in model.tasks)
-    alive = (status for status in model.tasks.values() if status.state in ALIVE)
-    return {act.task_id: act for act in map(StopTask.of, (*alive, *silent))}
+    alive = {i: StopTask.of(status) for i, status in model.tasks.items() if status.state in ALIVE}
+    return alive | {task.id: StopTask.of(task) for task in recorded if task.id not in model.tasks}

@@ -20,8 +20,7 @@ reasons:
     schedulers
   tasks_unreachable: >-
     Removing the framework now could abort the Mesos master.  [Bring the agents back, or mark them
-    gone](guide/operating.md#if-the-uninstall-waits-for-an-agent).  If Mesos no longer knows an agent, stop its member
-    yourself, and run `etcd-mesos-ctl declare-dead` for it
+    gone](guide/operating.md#if-the-uninstall-waits-for-an-agent)
   waiting_for_task_states: >-
     Agents register again after a master failover.  The master waits `--agent_reregister_timeout` (10 minutes) for a
     missing agent.  The scheduler waits with it only while no quorum serves.  If the machine is permanently
