@@ -118,9 +118,12 @@ def test_an_uninstall_names_the_members_whose_agents_have_new_ids(noticed):
     world, _ = cluster_with_writes()
     assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
     wait_until(world, lambda: not noticed or "new ID" in status_text(world))
-    uninstall(world)
+    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
+    world.run(120.0)
     assert etcds_without_agent(world)
-    assert "etcd-3 may still be running" in world.ledger.exit_message
+    assert "etcd-3-1 may still run" in status_text(world)
+    uninstall(world)  # The operator follows the advice.
+    assert not etcds_without_agent(world)
 
 
 def test_the_advice_after_a_failed_restore_includes_the_change_log():

@@ -597,6 +597,9 @@ def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
     world.run(3 * RESEED_TIMEOUT)
     assert "-uninstall=" in status_text(world)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
+    world.run(120.0)
+    assert "mark them gone" in status_text(world)
+    world.operator.give_up_lost_agents()
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.framework_uninstalled)
 
 

@@ -345,6 +345,9 @@ class Operator:
             if agent_id in mesos.registry.unreachable.keys() - living:
                 mesos.master.dispatch(mesos.master.agents.mark_gone, agent_id)
             elif agent_id not in living and (member := model.record.member_of_task(task_id)):
+                for executor in list(self._world.executors.running):
+                    if executor.container.executor_id == task_id:
+                        executor.kill()
                 self.send(e.DeclareDeadAsked, members=(member.name,))
 
     def choose_restore_moment(self, pick: int) -> Moment:
