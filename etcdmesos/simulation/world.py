@@ -265,6 +265,8 @@ class World(VirtualWorld):
     def heal(self) -> None:
         """End all faults, repair the network and the machines, and run all services again."""
         self.healed_at = self.healed_at if self.healed else self.clock.now
+        if self.settings.volumes and not self.healed:
+            self.clock.call_after(0.0, self.operator.restart_agents_when_asked)
         self._end_faults()
         self.zookeeper.start_servers()
         self.zookeeper.write_fault = None

@@ -419,6 +419,16 @@ class Operator:
         self._follower.expect((*commands, "etcdctl alarm disarm"))
         self._follower.allow_last_resorts()
 
+    def restart_agents_when_asked(self) -> None:
+        """From now on, restart the Mesos agents that the status names, also during an uninstall."""
+        world = self._world
+        world.clock.call_after(STATUS_POLL_SECONDS, self.restart_agents_when_asked)
+        model = world.scheduler.model
+        for reason in reasons(model, world.scheduler.now) if model else ():
+            if reason.code is Code.AGENT_NEEDS_RESTART:
+                world.say("operator", f"restarts the Mesos agent on {reason.about['hostname']}")
+                world.mesos.restart_agent(str(reason.about["hostname"]))
+
     def remove_unwanted_member(self) -> None:
         """Remove a member that the status reports as foreign, or as having different data."""
         codes, model = self.reason_codes(), self._world.scheduler.model
