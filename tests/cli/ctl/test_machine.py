@@ -205,7 +205,11 @@ def test_an_uninstalled_cluster_blocks_only_if_its_members_may_still_run(
     stage, mesos, blockers_on, tmp_path, end, blockers
 ):
     stage.play(f"operator uninstall\ntick 1\netcd\n{end} etcd-1 etcd-2 etcd-3\ntick 120")
-    stage.play("outcome done tear")
+    if end == "killed":
+        stage.play("outcome done tear")
+    else:  # The uninstall waits for these members, but someone else removes the framework.
+        stage.play("disconnected end of stream\ntick 1")
+        stage.play("framework-refused Framework has been removed")
     path = write_cluster_folder(tmp_path / "c", stage.admin, "c", f"master: {mesos.address}")
     assert blockers_on("host-a", master_responses(agents=[agent("a")]), path) == blockers
 
