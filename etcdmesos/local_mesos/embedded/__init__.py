@@ -23,6 +23,7 @@ What it does not do
   resource providers: the only operations on resources are schedulers' RESERVE, UNRESERVE,
   CREATE and DESTROY; ACCEPT_INVERSE_OFFERS, DECLINE_INVERSE_OFFERS, REQUEST and
   UPDATE_FRAMEWORK are answered 202 and do nothing;
+- fatal checks other than those on operations' resources and on executors' update UUIDs;
 - a replicated registry: masters that contend in ZooKeeper (`zk`, `masters`) all run in one
   process, which refuses a path that another process's masters use; without ZooKeeper, a
   failover starts a new master at the same address;

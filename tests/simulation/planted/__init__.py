@@ -11,6 +11,7 @@ from tests.simulation.planted import (  # noqa: F401 - their bugs register thems
     harm,
     intents,
     losses,
+    mesos_aborts,
     places,
     proxy,
     readings,
