@@ -5,6 +5,7 @@ import pytest
 from etcdmesos.cluster.agent_operations import MAX_REGISTERING
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.agents import open_operations
+from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
 from tests.cluster.setups import stage_after
 
@@ -196,3 +197,10 @@ def test_few_agents_are_read_when_all_have_just_registered():
     assert len(sent(stage, c.ReadAgents)) - reads == MAX_REGISTERING
     stage.play(f"tick 71\noffers {agents}\noutcome done add")
     assert len(launched_on(stage)) == 4
+
+
+def test_the_headline_says_whether_the_uninstall_has_finished():
+    stage = uninstalling()
+    assert "keep a scheduler running" in verdict(stage.model, stage.now)["text"]
+    stage.play("state\ntick 200\noutcome done tear")
+    assert "no longer manages" in verdict(stage.model, stage.now)["text"]

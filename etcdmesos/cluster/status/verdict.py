@@ -50,6 +50,8 @@ def _verdict_text(model: Model, now: float) -> str:
     """Return one sentence that says whether clients can write, and why."""
     current = availability(model, now)
     if current.state is State.UNINSTALLED:
+        if not model.framework_uninstalled:
+            return "The uninstall has not finished: keep a scheduler running."
         return "The scheduler no longer manages this cluster."
     if current.writable is None and current.state is State.STARTING:
         return "The cluster is not ready for clients yet."
