@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from tests.chaos import apart
+from tests.chaos.driver import Run
 from tests.chaos.faults import FLIP
 from tests.support import real_mesos
+from tests.support.mesos_aborts import abort_and_restart
 
 ROOT = Path(__file__).resolve().parents[2]
 FAULTS = "host_cut_off,member_restarted,etcd_frozen,disk_full,member_and_data_lost,etcd_killed"
@@ -64,3 +66,20 @@ def test_a_leader_that_seems_to_be_gone_reorders_no_write(fault):
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     early_expiries = result.stdout.count("a lease ended")
     assert f"1 faults, {early_expiries} violations" in result.stdout, result.stdout + result.stderr
+
+
+class RunWithAbort(Run):
+    def _inject_faults(self, cluster, workload, seconds):
+        abort_and_restart(cluster.machines.hosts[0].agent)
+
+
+@real_mesos.needed
+@pytest.mark.real
+@pytest.mark.timeout(900)
+def test_an_agent_that_aborts_and_restarts_is_a_violation(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # for the saved logs
+    run = RunWithAbort("3454", every=6.0, pause=0.2, chosen="", flips=False)
+    (tmp_path / "chaos").mkdir()
+    run.execute(tmp_path / "chaos", 0.0, isolated=False)
+    (violation,) = run.violations
+    assert violation.startswith("Mesos aborted on agent1: F")

@@ -4,7 +4,11 @@ A supervisor restarts such a daemon within seconds, so often only its log shows 
 """
 
 import re
+from contextlib import suppress
 from pathlib import Path
+
+from etcdmesos.local_mesos.apache.daemons import Agent
+from tests.support.waiting import until
 
 _FATAL_LINE = re.compile(r"(?m)^(?:F\d{4,8} [\d:.]+ +\d+ \S+\] |ABORT: \().*")
 """What a failed CHECK, LOG(FATAL) and ABORT write."""
@@ -29,6 +33,20 @@ def aborts_below(work_dir: Path) -> list[str]:
         if log.is_file()
         for line in aborts_in(log.read_text(errors="replace"))
     ]
+
+
+def abort_and_restart(agent: Agent) -> None:
+    """Keep the agent from saving the machine's boot ID, which is a fatal check."""
+    boot_id = agent.folder / "agents/0/work/meta/boot_id"
+    until(boot_id.exists, "the agent has recovered")
+    agent.kill()
+    boot_id.unlink()
+    boot_id.mkdir()
+    with suppress(OSError):
+        agent.start()
+    until(lambda: not agent.running, "the agent aborts")
+    boot_id.rmdir()
+    agent.restart()
 
 
 def fail_on(aborts: list[str]) -> None:

@@ -1,28 +1,11 @@
 """A test fails if its Mesos aborts, even if the daemon runs again at the end."""
 
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from etcdmesos.local_mesos.apache.daemons import Agent
-from tests.support.mesos_aborts import aborts_in
+from tests.support.mesos_aborts import abort_and_restart, aborts_in
 from tests.support.real_mesos import mesos
-from tests.support.waiting import until
-
-
-def abort_and_restart(agent: Agent) -> None:
-    """Keep the agent from saving the machine's boot ID, which is a fatal check."""
-    boot_id = agent.folder / "agents/0/work/meta/boot_id"
-    until(boot_id.exists, "the agent has recovered")
-    agent.kill()
-    boot_id.unlink()
-    boot_id.mkdir()
-    with suppress(OSError):
-        agent.start()
-    until(lambda: not agent.running, "the agent aborts")
-    boot_id.rmdir()
-    agent.restart()
 
 
 @pytest.mark.real
