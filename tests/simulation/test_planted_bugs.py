@@ -160,6 +160,7 @@ SCENARIOS: Mapping[str, Callable[[Cores], World]] = {
     "never_gives_a_learner_up": simple_failures.a_learner_dies,
     "accepts_twice": simple_failures.the_master_rejects_a_launch,
     "the_clock_survives_a_reconnection": simple_failures.the_master_fails_over_while_a_reseed_waits,
+    "the_clock_survives_progress": simple_failures.the_majority_is_briefly_cut_off_twice,
     "drops_updates_without_an_agent": a_joiner_loses_its_agent,
     "forgets_the_change_in_flight": a_removal_is_in_progress,
     "forgets_voters_added_by_hand": a_voter_is_added_by_hand,
@@ -237,7 +238,6 @@ SLOW = {
     "never_restarts",
     "reconciles_once",
     "stays_after_a_kill",
-    "the_clock_survives_progress",
 }
 """Bugs that take a second or more to find, and whose oracles also find another bug.
 

@@ -3,6 +3,9 @@
 Each takes the step functions under test (`cores`), and returns its world before the faults heal.
 """
 
+from itertools import combinations
+
+from etcdmesos.simulation.faults.base import cut_links
 from etcdmesos.simulation.faults.schedulers import SchedulerReplaced, StoreAway
 from etcdmesos.simulation.options import Cores, Options
 from etcdmesos.simulation.world import World
@@ -82,6 +85,20 @@ def the_master_fails_over_while_a_reseed_waits(cores: Cores | None = None) -> Wo
     return world
 
 
+def the_majority_is_briefly_cut_off_twice(cores: Cores | None = None) -> World:
+    """Mesos cannot reach two members, and quorum is lost twice for less than the reseed timeout."""
+    world = healthy_cluster(cores, agents=4, cluster_size=3, reseed_timeout=40.0, ping_timeout=1.0)
+    hosts = [executors_by_member(world)[name].container.host.name for name in ("etcd-1", "etcd-2")]
+    survivor = executors_by_member(world)["etcd-3"].container.host.name
+    cut_links(world, [(host, "master") for host in hosts])
+    for _ in range(2):
+        heal = cut_links(world, combinations((*hosts, survivor), 2))
+        world.run(30.0)
+        heal()
+        world.run(15.0)
+    return world
+
+
 ALL = (
     a_member_dies_while_zookeeper_is_away,
     a_replaced_scheduler_wakes_up,
@@ -90,4 +107,5 @@ ALL = (
     a_learner_dies,
     the_master_rejects_a_launch,
     the_master_fails_over_while_a_reseed_waits,
+    the_majority_is_briefly_cut_off_twice,
 )
