@@ -228,6 +228,7 @@ class _Machine:
         if not isinstance(master, Master) or not network.is_open(host, MASTER[0]):
             return None
         channel = self._channels.open(host, MASTER[0])
+        master.track_connection(channel.server)
         daemon = self._daemon
         # Each direction has its own stream, whose callback runs at the receiving end.
         master_to_agent = ChannelStream(
@@ -235,7 +236,7 @@ class _Machine:
         )
         return ChannelStream(
             channel.client,
-            partial(master.dispatch, master.receive_from_agent, channel.server, master_to_agent),
+            partial(master.dispatch, master.on_agent_message, master_to_agent),
         )
 
     def new_uuid(self) -> str:

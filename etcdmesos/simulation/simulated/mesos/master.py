@@ -13,8 +13,8 @@ from etcdmesos.cluster.state.events import AgentsRead
 from etcdmesos.local_mesos.calls import Refused
 from etcdmesos.local_mesos.embedded.state_endpoint import slave_full
 from etcdmesos.local_mesos.model import master, records
-from etcdmesos.local_mesos.model.messages import ExecutorToFramework, RegisterSlave
-from etcdmesos.local_mesos.model.process import Json, JsonView, Stream
+from etcdmesos.local_mesos.model.messages import ExecutorToFramework
+from etcdmesos.local_mesos.model.process import Json, JsonView
 from etcdmesos.local_mesos.model.records import AgentRecord, Framework
 from etcdmesos.local_mesos.model.tasks import Task
 from etcdmesos.mesos.machines import parse_agent
@@ -138,7 +138,7 @@ class Master(master.Master):
         for end in self._connections:
             end.close()
 
-    def _track_connection(self, end: ChannelEnd) -> None:
+    def track_connection(self, end: ChannelEnd) -> None:
         """Remember a connection, so that `kill` can close it."""
         self._connections = [other for other in self._connections if not other.closed]
         self._connections.append(end)
@@ -158,7 +158,7 @@ class Master(master.Master):
         elif self.recovering:
             exchange.reply(Refused(503, "Master has not finished recovery"))
         elif isinstance(request, SubscribeCall):
-            self._track_connection(request.stream)
+            self.track_connection(request.stream)
             exchange.reply(None)
             self._subscribe(request)
         else:
@@ -196,12 +196,6 @@ class Master(master.Master):
         return (0.0,) if draw_delays is None else draw_delays()
 
     # Agents
-
-    def receive_from_agent(self, end: ChannelEnd, stream: Stream, message: Any) -> None:
-        """Handle an agent's message, and track its connection if it is a registration."""
-        if isinstance(message, RegisterSlave):
-            self._track_connection(end)
-        self.on_agent_message(stream, message)
 
     def handle_registered_agent_message(self, agent: AgentRecord, message: Any) -> None:
         """Handle an agent's message.  Framework messages may be lost, delayed or duplicated."""
