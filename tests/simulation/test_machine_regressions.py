@@ -21,7 +21,7 @@ def test_restarts_that_could_not_be_saved_do_not_lead_to_a_reseed():
             "proxy": True,
             "probe_interval": 2.0,
             "early": True,
-            "seed": 229,
+            "seed": 230,
         }
     )
     state.inject(fault=("SavesUnknown", 0, 60.0), wait=10.0)
