@@ -132,3 +132,33 @@ def test_the_status_does_not_advise_releasing_volumes_that_a_restore_will_search
     ]
     script = schedule.Script(faults, end=57.49810046124716)
     assert schedule.run(options, script=script).violation == ""
+
+
+def test_volumes_are_searched_for_a_restore_only_after_their_agent_has_settled():
+    """Otherwise a disk is mounted between the search and the destruction of its volume."""
+    options = Options(
+        seed=8610571,
+        agents=1,
+        etcd_version="3.4.23",
+        ping_timeout=1.0,
+        keeps_sandboxes=True,
+        one_volume_per_agent=True,
+        write_pause=5.25,
+        static_reservations=("cpus mem disk ports", "", "cpus mem disk ports"),
+        frameworks_hidden=True,
+        cluster_size=1,
+        volume_size=4096.0,
+        session_timeout=10.0,
+        probe_interval=5.0,
+        probe_jitter=0.25,
+        bootstrap_limit=60.0,
+        reseed_timeout=10.0,
+        backup_interval=60.0,
+        backup_keep=3,
+        restore_automatic=True,
+    )
+    faults = [
+        (307.3007734762481, registered()["DisksMountedLate"](pick=50815, seconds=1.719)),
+    ]
+    script = schedule.Script(faults, end=394.00653935861567)
+    assert schedule.run(options, script=script).violation == ""

@@ -26,6 +26,7 @@ from etcdmesos.cluster.queries.stale_record import member_name, reported_generat
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
+from etcdmesos.cluster.state.agents import open_operations, with_open_operations
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.cluster.state.migration import Move, MoveStage
 from etcdmesos.cluster.state.model import Model, without
@@ -104,7 +105,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         record = evolve(
             record, protections=interim_record.protections, extensions=interim_record.extensions
         )
-    return with_protections(record, model)
+    return with_protections(with_open_operations(record, open_operations(model.record)), model)
 
 
 def unused_member_number(

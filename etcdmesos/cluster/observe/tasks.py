@@ -222,6 +222,11 @@ def _disproves_death(model: Model, status: TaskStatus) -> bool:
 
 def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
     """Ignore a late update of a dead task, but stop repeating KILL if the update is final."""
+    model = context.model
+    was_given_up = model.tasks[status.task_id].state is TaskState.GONE_BY_OPERATOR
+    lost_tasks = (task.id for member in model.record.lost_members for task in member.tasks)
+    if status.uuid and was_given_up and status.task_id in lost_tasks:
+        context = context.update(member_returned_at=context.now)  # Its agent has sent this.
     if status.terminal:
         return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
     return context

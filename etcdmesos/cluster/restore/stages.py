@@ -77,6 +77,10 @@ def plan_restore(context: Context) -> Context:
 def _advance_restore(context: Context, restore: Restore) -> Context:
     """Apply the next decision about the restore, or else send the commands of its current stage."""
     decision: Decision | NotYet
+    # Volumes that a search finds empty are destroyed at once, so it must wait for their agents.
+    for held in context.model.offers.values():
+        if held.offer.agent_id in context.model.offer_search.blocked_by_former_members:
+            context, _ = check_agents(context, [held.offer])
     if _data_returned(context):
         decision = d.DataReturned()
     else:
@@ -200,6 +204,8 @@ def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet
         return d.MemberFailed(why=_describe_exit(model, member))
     if why := command_failure(recovery_report(model, member), orders.FetchBackup):
         return d.MemberFailed(why=f"{member.name} on {member.hostname}: {why}")
+    if not restore.by_operator and model.member_returned_at > model.restore_view.since:
+        return d.MemberFailed(why="the machine of a lost member is back, maybe with newer data")
     if has_fetched_backup(model, member, restore):
         return d.Fetched()
     if member not in reachable_members(model):
