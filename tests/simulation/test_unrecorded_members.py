@@ -20,6 +20,7 @@ from tests.simulation.scenarios.dead_ends import (
     wait_until,
 )
 from tests.simulation.scenarios.quorum_risks import saved_record
+from tests.simulation.scenarios.slow_members import leader
 
 PICK_ETCD_2_AND_3 = 3
 """With this `pick`, AgentsGetNewIds affects the agents of all members but the first."""
@@ -90,10 +91,21 @@ def test_a_rebuild_does_not_stop_serving_members_whose_agents_have_new_ids() -> 
     assert writes <= served_keys(world)
 
 
+def lose_the_majority_before_a_learner_gets_the_log(world: World) -> None:
+    """Drain and reboot the agents of all members but the first, which must not be the leader."""
+    spared = world.executors.running[0].etcd
+    if spared is leader(world):
+        world.operator.move_leader()
+        wait_until(world, lambda: not spared.raft.leadership and healthy(world))
+    assert world.inject(DrainedAgentsReboot(pick=1, seconds=1.0))
+    world.run(0.1)  # the learner is in etcd's list by now, but has not started
+    leader(world).pause()
+
+
 def test_a_learner_that_a_rebuilt_record_lacks_keeps_its_volume_while_etcd_lists_it() -> None:
     """The only readable member list is from before the learner was added."""
     world, writes = cluster_with_writes(agents=4, auto_reseed=False, **VOLUMES)
-    assert world.inject(DrainedAgentsReboot(pick=1, seconds=1.0))
+    lose_the_majority_before_a_learner_gets_the_log(world)
     world.run(20.0)
     for executor in list(world.executors.running):
         executor.kill()
