@@ -207,8 +207,10 @@ def _learn_from_rebuild(knowledge: SchedulerKnowledge, fact: f.Stepped) -> None:
     """Learn from a rebuilt record as from a loaded one, if this step saves it."""
     saved = fact.step.save
     epoch = fact.before.record.epoch
-    if isinstance(fact.event, RecordLoaded):  # a takeover raises the loaded record's epoch by one
-        epoch = 1 + (fact.event.record.epoch if fact.event.record else 0)
+    if isinstance(fact.event, RecordLoaded):
+        # The loaded record gets the next epoch, or the one that its scheduler has already claimed.
+        next_epoch = 1 + (fact.event.record.epoch if fact.event.record else 0)
+        epoch = max(next_epoch, fact.before.leadership.epoch)
     if saved is not None and saved.epoch > epoch:
         knowledge.rebuilt_epoch = saved.epoch
         _learn_from_record(knowledge, saved)
