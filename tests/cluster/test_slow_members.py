@@ -9,6 +9,8 @@ from etcdmesos.cluster.health.probes import next_probe_at
 from etcdmesos.cluster.state.settings import PROBE_JITTER
 from etcdmesos.cluster.state.slowness import ResponseTimes
 from etcdmesos.cluster.status import v1
+from etcdmesos.cluster.status.verdict import verdict
+from tests.cluster.setups import stage_after
 from tests.cluster.stage import Stage
 from tests.cluster.stage_etcd import Etcd
 
@@ -339,3 +341,12 @@ def test_probes_do_not_stay_in_step_with_a_throttled_process(model_with_jitter, 
         now = next_probe_at(model_with_jitter, "etcd-1", now)
         responses = responses.with_delay(max(0.0, 0.45 - (now + phase) % 0.5), [0.001, 0.001])
     assert responses.slow
+
+
+def test_clients_can_still_write_while_a_short_interval_outruns_a_slow_probe():
+    stage = stage_after("given healthy probe_interval=1\ntick 10")
+    stage.etcd = None  # The next probes have neither an answer nor a timeout yet.
+    stage.play("tick 4\noffers d")
+    assert verdict(stage.model, stage.now)["writable"] is True
+    stage.play("tick 6\noffers d")
+    assert verdict(stage.model, stage.now)["writable"] is not True

@@ -104,10 +104,12 @@ def _retrying_test_write(model: Model, now: float) -> bool:
         return False
     probe_timeout = settings.probe_patience
     max_age = FRESH_INTERVALS * settings.probe_interval + probe_timeout
+    views = (model.member_view(m.name) for m in members if not model.has_exited(m))
     with_leader = sum(
-        _has_leader(model, m, now) or may_only_be_late(model, model.member_view(m.name), now)
-        for m in members
-        if not model.has_exited(m)
+        # With a short interval, an answer gets stale before the next probe has timed out.
+        bool(view.failing_since is None and view.latest and view.latest.leader)
+        or may_only_be_late(model, view, now)
+        for view in views
     )
     return now - last_commit_at <= max_age and has_quorum(with_leader, len(members))
 
