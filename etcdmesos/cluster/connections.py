@@ -11,6 +11,7 @@ from attrs import evolve
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.new_cluster import (
+    earlier_cluster_blocker,
     is_half_rebuilt,
     is_new,
     name_conflict_blocker,
@@ -19,8 +20,10 @@ from etcdmesos.cluster.queries.new_cluster import (
 )
 from etcdmesos.cluster.queries.own_data import exited_with_data
 from etcdmesos.cluster.reason import Code
+from etcdmesos.cluster.safety.origin import unended_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.model import Context, Model, without
+from etcdmesos.cluster.state.record import Origin
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.asking import deterministic_jitter, with_jitter
 
@@ -125,11 +128,21 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
         return context
     if urgent:
         return _read_state_with_backoff(context, command, max_wait=settings.reconcile_most)
-    if members_without_config or blocker is not None:
+    if members_without_config or _new_cluster_waits(context.model):
         return _read_state_with_backoff(context, command, max_wait=settings.reconcile_all)
     if mesos.read_state_wait:
         context = context.update(mesos=evolve(mesos, read_state_wait=0.0))  # Reset the backoff.
     return context
+
+
+def _new_cluster_waits(model: Model) -> bool:
+    """Return whether a new record is held up by an earlier cluster, whose agents may yet return."""
+    if new_cluster_blocker(model) is not None:
+        return True
+    if not is_new(model.record) or model.record.restore is not None:
+        return False
+    has_traces = model.record.origin is Origin.EMPTY and earlier_cluster_blocker(model)
+    return bool(has_traces or unended_backups(model))
 
 
 def _drop_state_after_long_wait(context: Context) -> Context:
@@ -139,7 +152,7 @@ def _drop_state_after_long_wait(context: Context) -> Context:
     """
     model = context.model
     read_rarely = model.mesos.read_state_wait > model.settings.reconcile_most
-    if not (read_rarely and is_new(model.record)) or new_cluster_blocker(model) is not None:
+    if not (read_rarely and is_new(model.record)) or _new_cluster_waits(model):
         return context
     mesos = evolve(model.mesos, master_state=None, read_state_at=context.now, read_state_wait=0.0)
     return context.update(mesos=mesos)

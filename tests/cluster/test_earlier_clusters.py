@@ -51,6 +51,16 @@ def test_backups_of_an_earlier_cluster_block_the_bootstrap_indefinitely(owner):
     assert not bootstraps_on_offers(stage)
 
 
+def test_volumes_that_return_while_backups_block_the_bootstrap_change_the_advice():
+    """They are newer than the backups, and were away when the master's state was first read."""
+    stage = list_earlier_backup(stage_after("given looking backups=yes role=etcd volume=4000"))
+    reads = stage.issued_commands.count(c.ReadMasterState(subscription=1))
+    assert BLOCKED_BY_BACKUPS in stage.play("tick 5")
+    assert stage.issued_commands.count(c.ReadMasterState(subscription=1)) == reads + 1
+    volume = f"etcd-1.fw-0.{stage.model.settings.cluster_name}"
+    assert "why: earlier_cluster_has_volumes" in stage.play(f"state volume={volume}")
+
+
 def test_backups_of_other_or_uninstalled_frameworks_do_not_block_the_bootstrap():
     """The first backup belongs to a framework named staging.
 
