@@ -94,7 +94,7 @@ def apply_status(context: Context, status: TaskStatus) -> Context:
             context = context.update_task_view(status.task_id, appeared=True)
             if is_half_rebuilt(context.model.record):  # the master's state has its sandbox
                 context = context.update(mesos=evolve(context.model.mesos, read_state_at=0.0))
-        return _handle_stray_update(context, status)
+        return _handle_stray_update(context, previous, status)
     context = _track_member_loss(context, member, previous, status)
     finished_loading = (
         previous is not None and may_be_loading(previous) and not may_be_loading(latest)
@@ -224,8 +224,8 @@ def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
     """Ignore a late update of a dead task, but stop repeating KILL if the update is final."""
     model = context.model
     was_given_up = model.tasks[status.task_id].state is TaskState.GONE_BY_OPERATOR
-    lost_tasks = (task.id for member in model.record.lost_members for task in member.tasks)
-    if status.uuid and was_given_up and status.task_id in lost_tasks:
+    given_up_tasks = (task.id for member in model.record.lost_members for task in member.tasks)
+    if status.uuid and was_given_up and status.task_id in given_up_tasks:
         context = context.update(member_returned_at=context.now)  # Its agent has sent this.
     if status.terminal:
         return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
@@ -265,19 +265,22 @@ def _track_reachability(context: Context, status: TaskStatus) -> Context:
     return context.update(mesos=link)
 
 
-def _handle_stray_update(context: Context, status: TaskStatus) -> Context:
+def _handle_stray_update(
+    context: Context, previous: TaskStatus | None, status: TaskStatus
+) -> Context:
     """Apply the update of a task that belongs to no member, and forget the task once it has exited.
 
     `plan_kills` kills such a task while it runs.  If it is unreachable, which may last forever, its
     pending kill is dropped.  Should its agent return, Mesos reports the task as running, and it is
     killed again.
     """
-    if status.terminal:
-        return context.update_task_view(status.task_id, unreachable_since=None).update(
-            pending_kills=without(context.model.pending_kills, status.task_id),
-            tasks=without(context.model.tasks, status.task_id),
-        )
     if status.state in ALIVE:
+        return context
+    if status.terminal:
+        context = context.update_task_view(status.task_id, unreachable_since=None)
+        context = context.update(tasks=without(context.model.tasks, status.task_id))
+    if status.presumed_gone and previous is not None and previous.state in ALIVE:
+        # The master drops the KILL of a task that it has forgotten, but forwards the SHUTDOWN.
         return context
     return context.update(pending_kills=without(context.model.pending_kills, status.task_id))
 
