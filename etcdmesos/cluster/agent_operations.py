@@ -3,7 +3,7 @@
 An agent repeats its registration until it hears the answer, and each time the master overwrites its
 list of the agent's resources.  The master then forgets operations that the agent has yet to apply,
 and a later operation on the same resources aborts one of the two.  So an agent gets operations only
-after it has settled, and no further ones until the master's list agrees with their results.
+after it has settled, one ACCEPT at a time, and while the master's list agrees with its own.
 """
 
 import math
@@ -11,7 +11,12 @@ from collections.abc import Iterable, Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.queries.agents import FRESH_SECONDS, blocked_agents, may_operate
+from etcdmesos.cluster.queries.agents import (
+    FRESH_SECONDS,
+    blocked_agents,
+    may_operate,
+    registering_agents,
+)
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -24,8 +29,9 @@ from etcdmesos.cluster.state.agents import (
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.errors import InvariantBroken
+from etcdmesos.mesos.machines import ListedAgent
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.operations import APPLIED, claimed_amount
+from etcdmesos.mesos.operations import APPLIED, claimed
 from etcdmesos.statemachine.context import event_of
 
 SETTLE_SECONDS = 70.0
@@ -46,7 +52,7 @@ def check_agents(context: Context, places: Iterable[Placement | Offer]) -> tuple
     wanted = tuple(sorted({p.agent_id for p in places if isinstance(p, Offer) or p.creates_volume}))
     if all(may_operate(model, agent_id, now) for agent_id in wanted):
         return context, False
-    registering = sum(now < view.settled_at for view in model.mesos.agents.values())
+    registering = len(registering_agents(model, now))
     if registering < MAX_REGISTERING and blocked_agents(model, now).isdisjoint(wanted):
         context = context.ask(_read(model, wanted), every=FRESH_SECONDS)
     return context, True
@@ -65,21 +71,18 @@ def send_accept(context: Context, agent_id: str, command: c.Launch | c.DestroyVo
     if not may_operate(model, agent_id, context.now):
         raise InvariantBroken(f"an operation would be sent to the unsettled agent {agent_id}")
     agent = model.mesos.agents[agent_id].listed
-    amount = claimed_amount(agent.reserved, model.record.installation_id)
-    operations = open_operations(model.record)
-    for operation in command.operations:
-        amount += operation.change
-        operations.append(
-            OpenOperation(
-                id=operation.id,
-                agent_id=agent_id,
-                hostname=agent.hostname,
-                reregistered_at=agent.reregistered_at,
-                amount_after=round(amount, 3),
-            )
-        )
+    operations = open_operations(model.record) + [_open(o.id, agent) for o in command.operations]
     link = evolve(model.mesos, ask_operations_at=context.now + ASK_SECONDS)
     return _save(context, operations).update(mesos=link).emit(command)
+
+
+def _open(operation_id: str, agent: ListedAgent) -> OpenOperation:
+    return OpenOperation(
+        id=operation_id,
+        agent_id=agent.id,
+        hostname=agent.hostname,
+        reregistered_at=agent.reregistered_at,
+    )
 
 
 def _save(context: Context, operations: Iterable[OpenOperation]) -> Context:
@@ -119,7 +122,8 @@ def handle_agents_read(context: Context) -> Context:
     """Note when each agent has settled, and follow up on its open operations."""
     event = event_of(context, e.AgentsRead)
     link, now = context.model.mesos, context.now
-    if not link.subscribed or event.subscription != link.subscription_number:
+    is_current = link.subscribed and event.subscription == link.subscription_number
+    if not (is_current and context.model.may_change_record):
         return context
     views = {
         agent_id: view
@@ -134,38 +138,45 @@ def handle_agents_read(context: Context) -> Context:
             settled_at = min(settled_at, earlier.settled_at)
         views[agent.id] = AgentView(listed=agent, read_at=now, settled_at=settled_at)
     context = context.update(mesos=evolve(link, agents=views))
-    if not context.model.may_change_record:
-        return context
+    for agent_id in event.agent_ids:
+        context = _compare_lists(context, agent_id, event.after)
     # A master learns of earlier operations only once their agent has heard from it.
+    registering = registering_agents(context.model, now)
     unanswered = tuple(
         (o.id, o.agent_id)
         for o in open_operations(context.model.record)
         if o.agent_id in event.agent_ids and not o.applied and now >= link.ask_operations_at
-        if o.agent_id not in views or now >= views[o.agent_id].settled_at
+        if o.agent_id not in registering
     )
-    if unanswered:
-        return context.emit(c.ReconcileOperations(operations=unanswered))
-    return _compare_with_master(context, event.after)
+    return context.emit(c.ReconcileOperations(operations=unanswered)) if unanswered else context
 
 
-def _compare_with_master(context: Context, operation_id: str) -> Context:
-    """Close an agent's operations, of which this is the last, unless the master forgot them."""
+def _compare_lists(context: Context, agent_id: str, after: str) -> Context:
+    """Close the agent's operations, and block it if the master's list of its resources is wrong.
+
+    That needs a read that began `after` the result of the last operation, if there is one.
+    """
     model = context.model
     operations = open_operations(model.record)
-    last = next((operation for operation in operations if operation.id == operation_id), None)
-    if last is None:
+    last = next((o for o in reversed(operations) if o.agent_id == agent_id), None)
+    if last is not None and last.id != after:
         return context
-    others = [operation for operation in operations if operation.agent_id != last.agent_id]
-    view = model.mesos.agents.get(last.agent_id)
-    # A registration that follows the result tells the master the truth.
-    if view is None:
-        return _save(context, others)
-    registered_since = view.listed.reregistered_at != last.reregistered_at
-    may_be_wrong = not registered_since if last.forgotten else registered_since
-    amount = claimed_amount(view.listed.reserved, model.record.installation_id)
-    if may_be_wrong and round(amount, 3) != last.amount_after:
-        others.append(evolve(last, forgotten=True, reregistered_at=view.listed.reregistered_at))
+    others = [operation for operation in operations if operation.agent_id != agent_id]
+    view = model.mesos.agents.get(agent_id)
+    if view is not None and _is_list_wrong(view.listed, last, model.record.installation_id):
+        others.append(evolve(_open("forgotten", view.listed), applied=True, forgotten=True))
     return _save(context, others)
+
+
+def _is_list_wrong(agent: ListedAgent, last: OpenOperation | None, framework_id: str) -> bool:
+    """Return whether the master has forgotten an operation, or cannot be shown to remember it."""
+    if agent.own_reserved is not None:  # This also reveals the operations of a lost record.
+        return claimed(agent.own_reserved, framework_id) != claimed(agent.reserved, framework_id)
+    if last is None:
+        return False
+    # A registration before the result may have erased the operation.  One after it restores it.
+    registered_since = agent.reregistered_at != last.reregistered_at
+    return not registered_since if last.forgotten else registered_since
 
 
 def agent_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
@@ -173,5 +184,5 @@ def agent_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
     for operation in open_operations(model.record):
         if operation.forgotten:
             yield Reason(Code.AGENT_NEEDS_RESTART, hostname=operation.hostname)
-    if hosts := [v.listed.hostname for v in model.mesos.agents.values() if now < v.settled_at]:
+    if hosts := [model.mesos.agents[i].listed.hostname for i in registering_agents(model, now)]:
         yield Reason(Code.AGENTS_REGISTERING, hosts=tuple(sorted(hosts)))

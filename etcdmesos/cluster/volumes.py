@@ -18,7 +18,7 @@ from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
 from etcdmesos.cluster.state.agents import open_operations
-from etcdmesos.cluster.state.commands import Reconcile
+from etcdmesos.cluster.state.commands import ReadAgents, Reconcile
 from etcdmesos.cluster.state.events import OperationUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
@@ -223,6 +223,8 @@ def plan_volumes(context: Context) -> Context:
         return context
     for offer in _offers_with_former_reservations(context.model):
         context = _destroy_offered(context, offer)
+    for offer in _offers_that_lack_a_volume(context.model):
+        context, _ = check_agents(context, [offer])  # The master may have forgotten the volume.
     return _forget_gone_volumes(_check_for_gone_agents(context))
 
 
@@ -233,6 +235,15 @@ def _offers_with_former_reservations(model: Model) -> Iterator[Offer]:
         claims = claims_in(held.offer.resources)
         if any((claim.framework_id, claim.member) in owners for claim in claims):
             yield held.offer
+
+
+def _offers_that_lack_a_volume(model: Model) -> Iterator[Offer]:
+    """Yield the offers of agents that should have a former member's volume, and do not offer it."""
+    record = model.record
+    awaited = (volume for volume in record.former_volumes if not volume.destroy_requested_at)
+    claims = {volume.agent_id: record.claim_of(volume.member) for volume in awaited}
+    offers = (held.offer for held in model.offers.values() if held.offer.agent_id in claims)
+    return (offer for offer in offers if claims[offer.agent_id] not in claims_in(offer.resources))
 
 
 def _check_for_gone_agents(context: Context) -> Context:
@@ -307,6 +318,8 @@ def _forget_gone_volumes(context: Context) -> Context:
     model = context.model
     record = context.model.record
     unix_now = context.model.unix_time(context.now)
+    if model.under_way(ReadAgents):
+        return context  # An agent may turn out to have a volume that it does not offer.
     offering_agents = {held.offer.agent_id for held in model.offers.values()}
     # Nothing can be inferred about a volume whose release is waiting, or has no result yet.
     blocked = blocked_agents(model, context.now) - model.gone_agents

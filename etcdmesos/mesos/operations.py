@@ -5,7 +5,7 @@ from typing import Any
 
 from attrs import frozen
 
-from etcdmesos.mesos.resources import Json, Resource, claim_of, volume_id, without_volume
+from etcdmesos.mesos.resources import Json, Resource, claim_of, volume_id
 
 APPLIED = "OPERATION_FINISHED"
 REFUSED = ("OPERATION_ERROR", "OPERATION_FAILED", "OPERATION_DROPPED")
@@ -23,11 +23,6 @@ class ResourceOperation:
     @property
     def id(self) -> str:
         return f"{self.kind.lower()}-{self.name}"
-
-    @property
-    def change(self) -> float:
-        """Return by how much the operation changes its agent's `claimed_amount`."""
-        return _amount(self.resources) * (1 if self.kind in ("RESERVE", "CREATE") else -1)
 
     def to_json(self) -> dict[str, Any]:
         key = "volumes" if self.kind in ("CREATE", "DESTROY") else "resources"
@@ -53,15 +48,13 @@ class OperationStatus:
         return cls(id=id_, state=data["state"], agent_id=agent_id, uuid=uuid)
 
 
-def claimed_amount(resources: Iterable[Resource], framework_id: str) -> float:
-    """Add up the framework's reservations and volumes, as a checksum of one agent's resources."""
-    own = [r for r in resources if (claim := claim_of(r)) and claim.framework_id == framework_id]
-    reservations = (without_volume(r) if volume_id(r) else r for r in own)
-    return _amount(filter(claim_of, reservations)) + _amount(filter(volume_id, own))
-
-
-def _amount(resources: Iterable[Resource]) -> float:
-    return sum(resource.amount + sum(map(len, resource.ranges)) for resource in resources)
+def claimed(resources: Iterable[Resource], framework_id: str) -> set[object]:
+    """Return the framework's reservations and volumes, in a form that can be compared."""
+    return {
+        (claim, resource.name, resource.amount, resource.ranges, volume_id(resource))
+        for resource in resources
+        if (claim := claim_of(resource)) and claim.framework_id == framework_id
+    }
 
 
 def operation_reference(operation_id: str, agent_id: str) -> dict[str, Any]:

@@ -30,12 +30,14 @@ class Master:
     in_transit: dict[str, list[ResourceOperation]] = field(factory=lambda: defaultdict(list))
 
     def listed(self, agent: str) -> ListedAgent:
+        answers = agent in self.reregistered_at and not self.hides_reservations
         return ListedAgent(
             id=agent,
             hostname=f"host-{agent}",
             ip="",
             connected=True,
             reserved=() if self.hides_reservations else tuple(self.books[agent]),
+            own_reserved=tuple(self.on_agent[agent]) if answers else None,
             reregistered_at=self.reregistered_at.get(agent, 0.0),
         )
 

@@ -4,7 +4,7 @@ import pytest
 
 from etcdmesos.cluster.agent_operations import MAX_REGISTERING
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.agents import open_operations
+from etcdmesos.cluster.state.agents import open_operations, with_open_operations
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
 from tests.cluster.setups import stage_after
@@ -154,6 +154,32 @@ def test_a_registration_after_the_agent_has_applied_the_operations_is_harmless()
     stage.master.books["d"] = stage.master.on_agent["d"]
     stage.play("applies d")
     assert not open_operations(stage.stored)
+
+
+def forget_operations(stage):
+    """Let a scheduler take over whose record lacks the open operations, as a rebuilt one does."""
+    stage.stored = with_open_operations(stage.stored, ())
+    stage.play("start\nrecord stored\nsubscribed fw-1\n")
+    assert not open_operations(stage.model.record)
+
+
+def test_a_volume_is_not_destroyed_twice_although_the_record_has_lost_the_first_time():
+    stage = uninstalling()
+    releases_after(stage, "")
+    stage.play("registers a\napplies a\ntick 71")
+    forget_operations(stage)
+    assert releases_after(stage, "tick 1\n") == 1
+    assert "restart the Mesos agent on host-a" in why(stage.model, stage.now)
+    stage.play("registers a\ntick 11")
+    assert not open_operations(stage.stored)
+
+
+def test_a_volume_that_master_and_record_have_both_forgotten_is_found_on_its_agent():
+    stage = uninstalling("registers a\ntick 71\n")
+    stage.master.books["a"] = []
+    stage.play("offers a\ntick 65\noffers a")
+    assert "restart the Mesos agent on host-a" in why(stage.model, stage.now)
+    assert "etcd-1" in [volume.member for volume in stage.stored.former_volumes]
 
 
 def test_hidden_reservations_are_no_sign_of_a_wrong_list():

@@ -6,13 +6,15 @@ interprets the answers.
 
 import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
+from functools import partial
 
 from attrs import asdict
 
 from etcdmesos.adapters.certificates.identity import IdentityProvider
-from etcdmesos.adapters.mesos.http import Credentials
-from etcdmesos.adapters.mesos.master_detection import MasterDetector
+from etcdmesos.adapters.mesos.http import Credentials, MasterAddress
+from etcdmesos.adapters.mesos.master_detection import FixedMaster, MasterDetector
 from etcdmesos.adapters.mesos.master_reading import (
     AGENTS_PATHS,
     SCHEDULE_PATHS,
@@ -20,15 +22,20 @@ from etcdmesos.adapters.mesos.master_reading import (
     MasterReader,
     NotThere,
     StateLimits,
+    Unreadable,
     master_paths,
 )
 from etcdmesos.cluster.state.commands import Command, ReadAgents, ReadMaintenance, ReadMasterState
 from etcdmesos.cluster.state.events import AgentsRead, Event, MaintenanceRead, MasterStateRead
-from etcdmesos.mesos.machines import ListedAgent, SummaryParser
+from etcdmesos.errors import BadUsage
+from etcdmesos.mesos.machines import AgentStateParser, ListedAgent, SummaryParser
 from etcdmesos.mesos.master_state import AgentsParser, MasterState
 from etcdmesos.mesos.offers import ScheduleParser
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.threads import OrderedWorker, Port
+
+_AGENT_LIMITS = StateLimits(seconds=2.0)
+"""Offers are held during the read, and a firewall may drop the request."""
 
 
 def wall_clock_offset() -> float:
@@ -62,9 +69,9 @@ class MasterStateReader(Port):
         self._framework_name = framework_name
         self._role = role
         self._limits = limits or StateLimits()
-        self._reader = MasterReader(
-            detector, credentials=credentials, limits=self._limits, tls_identity=tls_identity
-        )
+        self._detector = detector
+        self._new_reader = partial(MasterReader, credentials=credentials, tls_identity=tls_identity)
+        self._reader = self._new_reader(detector, limits=self._limits)
 
     def _interrupt_commands(self) -> None:
         self._reader.close()
@@ -79,19 +86,36 @@ class MasterStateReader(Port):
             machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
             return MaintenanceRead(machines=machines, wall_clock=wall_clock_offset())
         if isinstance(command, ReadAgents):
-            agents: list[ListedAgent] = []
-            times = []
-            for agent_id in command.agent_ids:
-                paths = (*master_paths("/slaves", slave_id=agent_id), *STATE_PATHS)
-                listed = self._reader.read(paths, SummaryParser()).agents
-                agents += (agent for agent in listed if agent.id == agent_id and agent.connected)
-                times.append(self._reader.master_time())
-            return AgentsRead(**asdict(command), agents=tuple(agents), master_time=min(times))
+            return self._read_listed_agents(command)
         assert isinstance(command, ReadMasterState)
         state = self._read_agents() if command.agents_only else self._read_state()
         return MasterStateRead(
             state=state, subscription=command.subscription, agents_only=command.agents_only
         )
+
+    def _read_listed_agents(self, command: ReadAgents) -> AgentsRead:
+        listed: list[ListedAgent] = []
+        times = []
+        for agent_id in command.agent_ids:
+            paths = (*master_paths("/slaves", slave_id=agent_id), *STATE_PATHS)
+            agents = self._reader.read(paths, SummaryParser()).agents
+            listed += (agent for agent in agents if agent.id == agent_id and agent.connected)
+            times.append(self._reader.master_time())
+        with ThreadPoolExecutor(len(command.agent_ids)) as pool:
+            agents = tuple(pool.map(self._ask_agent, listed))
+        return AgentsRead(**asdict(command), agents=agents, master_time=min(times))
+
+    def _ask_agent(self, agent: ListedAgent) -> ListedAgent:
+        """Add the agent's own list of reservations, if it may differ and the agent answers."""
+        if not agent.reregistered_at:
+            return agent
+        # With HTTPS, use the agent's hostname, because certificates are issued for names.
+        secure = (self._detector.leader_address() or "").startswith("https://")
+        address = MasterAddress(agent.hostname if secure else agent.ip, agent.port, secure)
+        with contextlib.suppress(Unreadable, BadUsage):
+            reader = self._new_reader(FixedMaster(str(address)), limits=_AGENT_LIMITS)
+            return agent.with_own_account(reader.read(("/state",), AgentStateParser()))
+        return agent
 
     def _read_agents(self) -> MasterState:
         """Read `/slaves`, or the whole state if a proxy in front of the master lacks that path."""

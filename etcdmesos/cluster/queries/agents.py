@@ -9,10 +9,14 @@ FRESH_SECONDS = 1.0
 """An operation must follow this soon after its agent was read."""
 
 
+def registering_agents(model: Model, now: float) -> set[str]:
+    """Return the agents that were read, and may still be repeating their registration."""
+    return {agent_id for agent_id, view in model.mesos.agents.items() if now < view.settled_at}
+
+
 def blocked_agents(model: Model, now: float) -> set[str]:
     """Return the agents that may still be registering, or have an open operation."""
-    registering = {id_ for id_, view in model.mesos.agents.items() if now < view.settled_at}
-    return registering.union(operation.agent_id for operation in open_operations(model.record))
+    return registering_agents(model, now).union(o.agent_id for o in open_operations(model.record))
 
 
 def may_operate(model: Model, agent_id: str, now: float) -> bool:

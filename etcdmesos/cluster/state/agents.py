@@ -30,8 +30,6 @@ class OpenOperation:
     hostname: str
     reregistered_at: float
     """The agent's last registration before the operation was sent, or was found `forgotten`."""
-    amount_after: float
-    """The agent's `claimed_amount` once it has applied the operation."""
     applied: bool = False
     forgotten: bool = False
     """Whether the master lists the agent's resources as if it had not applied the operation."""

@@ -234,3 +234,36 @@ def test_agents_are_read_one_by_one_with_the_masters_time(
     event = posted.next(AgentsRead)
     assert [(a.id, event.master_time - a.reregistered_at) for a in event.agents] == [("S0", 9.5)]
     assert requested_paths(master) == [f"/slaves?slave_id=S{number}" for number in range(3)]
+
+
+OWN_STATE = {"id": "S0", "hostname": "a", "frameworks": [{"executors": []}]}
+HIDDEN_ROLE = {"resources": {"cpus": 4}, "unreserved_resources": {"cpus": 3.9}}
+
+
+@pytest.mark.parametrize(
+    ("status", "state", "own_reserved"),
+    [
+        ("200 OK", OWN_STATE, ()),
+        ("200 OK", OWN_STATE | {"id": "S9"}, None),
+        ("200 OK", OWN_STATE | HIDDEN_ROLE, None),
+        ("200 OK", {}, None),
+        ("401 Unauthorized", {}, None),
+    ],
+    ids=["answers", "another agent", "ACLs", "no agent", "refuses"],
+)
+def test_an_agents_own_list_counts_only_if_it_is_whole_and_its_own(
+    master, new_reader, posted, status, state, own_reserved
+):
+    """The one server is both master and agent."""
+    port = int(master.address.rpartition(":")[2])
+    agent = {"id": "S0", "hostname": "a", "pid": f"slave(1)@{master.address}", "port": port}
+    listed = {"slaves": [agent | {"reregistered_time": 1.0}]}
+    answers = iter([("200 OK", listed), (status, state)])
+
+    def answer(peer):
+        line, body = next(answers)
+        peer.answer(line, json.dumps(body).encode())
+
+    master.on_get = answer
+    new_reader().submit(ReadAgents(agent_ids=("S0",), subscription=1))
+    assert [each.own_reserved for each in posted.next(AgentsRead).agents] == [own_reserved]

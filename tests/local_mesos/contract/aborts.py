@@ -16,7 +16,7 @@ from pathlib import Path
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.local_mesos.embedded import EmbeddedMesos
 from tests.local_mesos.contract.reserving import ROLE, Reserver, cpus, reserved
-from tests.local_mesos.embedded.scheduler import Json, get_json
+from tests.local_mesos.embedded.scheduler import Json
 from tests.support.real_mesos import mesos
 from tests.support.waiting import until
 
@@ -184,7 +184,8 @@ def a_late_unreserve_leaves_the_books_wrong(site: Site, scheduler: Reserver) -> 
     site.hear()
     await_late_result(scheduler)
     assert is_reserved(scheduler.agent())
-    assert not is_reserved(get_json(site.agent, "/state"))
+    listed = scheduler.read_agent()
+    assert (len(listed.reserved), listed.own_reserved) == (2, ())
     await_registration(scheduler, site.announce_master)
     assert not is_reserved(scheduler.agent())
     assert not site.aborted()

@@ -1,5 +1,12 @@
 """A raw scheduler that reserves resources, and reads the results of its operations."""
 
+import queue
+from contextlib import closing
+
+from etcdmesos.adapters.mesos.master_detection import FixedMaster
+from etcdmesos.adapters.mesos.state_reader import MasterStateReader
+from etcdmesos.cluster.state.commands import ReadAgents
+from etcdmesos.mesos.machines import ListedAgent
 from tests.local_mesos.embedded.scheduler import WAIT_SECONDS, Json, RawScheduler, get_json, scalar
 
 ROLE = "etcd"
@@ -26,6 +33,16 @@ class Reserver(RawScheduler):
     def agent(self) -> Json:
         """Return the master's books of the agent, or {} if it is not registered."""
         return next(iter(get_json(self.master, "/slaves")["slaves"]), {})
+
+    def read_agent(self) -> ListedAgent:
+        """Return what the product's adapter reads about the agent."""
+        events = queue.Queue()
+        detector = FixedMaster(self.master)
+        with closing(
+            MasterStateReader(detector=detector, framework_name="", post=events.put)
+        ) as port:
+            port.submit(ReadAgents(agent_ids=(self.agent()["id"],), subscription=1))
+            return events.get(timeout=WAIT_SECONDS).agents[0]
 
     def operate(self, offer: Json, kind: str, resources: list[Json], name: str = "") -> None:
         """Send a RESERVE or UNRESERVE, with the ID `name` if that is set."""

@@ -142,6 +142,18 @@ def test_an_operation_is_gone_with_its_agent(stand, scheduler):
     assert scheduler.ask("one", {"value": "no-such-agent"}) == "OPERATION_UNKNOWN"
 
 
+def test_an_agent_that_has_registered_again_lists_the_same_reservations_as_the_master(
+    stand, scheduler
+):
+    scheduler.operate(scheduler.wait_for_unused_offer(), "RESERVE", cpus(), "one")
+    scheduler.acknowledge_result(scheduler.next_result())
+    assert scheduler.read_agent().own_reserved is None
+    stand.restart(1)
+    until(lambda: scheduler.agent().get("reregistered_time"), "it registers again")
+    listed = until(lambda: (read := scheduler.read_agent()).own_reserved and read, "it answers")
+    assert listed.own_reserved == listed.reserved
+
+
 def test_the_master_shows_when_an_agent_last_registered_again(stand, scheduler):
     agent = scheduler.agent()
     assert "reregistered_time" not in agent

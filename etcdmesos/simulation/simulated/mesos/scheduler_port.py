@@ -12,7 +12,9 @@ from attrs import evolve
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.local_mesos.calls import Refused
+from etcdmesos.local_mesos.embedded.state_endpoint import reservations_full
 from etcdmesos.local_mesos.model.process import Json
+from etcdmesos.mesos.machines import ListedAgent, parse_agent
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.simulation.engine.channel import Channel, Channels
 from etcdmesos.simulation.engine.clock import Timer
@@ -291,7 +293,7 @@ class SchedulerPort:
         if self._closed:
             return
         if isinstance(response, e.AgentsRead):
-            self._post(response)
+            self._post(evolve(response, agents=tuple(map(self._ask_agent, response.agents))))
         elif isinstance(response, MasterState) and isinstance(command, c.ReadMasterState):
             event = e.MasterStateRead(
                 state=evolve(response, frameworks=()) if command.agents_only else response,
@@ -302,6 +304,15 @@ class SchedulerPort:
         else:
             reason = response.text if isinstance(response, Refused) else response.value
             self._post(e.CommandFailed(command=command, reason=reason))
+
+    def _ask_agent(self, listed: ListedAgent) -> ListedAgent:
+        """Add the agent's own list of reservations, as the real adapter does."""
+        agent = self._responsive_agent(listed.id) if listed.reregistered_at else None
+        if agent is None:
+            return listed
+        names = {"id": agent.disk.agent_id, "hostname": listed.hostname}
+        state = names | reservations_full(agent.disk.total)
+        return listed.with_own_account(parse_agent(state, is_registered=True))
 
     def _read_stderr(self, command: c.ReadLastWords) -> None:
         """Answer a request for an exited executor's stderr, which is empty in the simulation."""
