@@ -126,7 +126,7 @@ def test_every_kind_of_fault_can_be_injected_and_the_cluster_recovers_from_it(
     The cluster gets the volumes, external members, change log or proxy that the fault's group
     needs.
     """
-    size = 4096.0 if kind.group in ("volumes", "dead_ends") else 0.0
+    size = 4096.0 if kind.group in ("volumes", "dead_ends", "deaf") else 0.0
     outsiders = 3 if kind.group in ("outsiders", "flags") else 0
     logged = 10.0 if kind.group == "change_log" else 0.0
     options = Options(seed=1, backup_interval=60.0, volume_size=size, outsiders=outsiders)
