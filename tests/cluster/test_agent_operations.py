@@ -230,3 +230,14 @@ def test_the_headline_says_whether_the_uninstall_has_finished():
     assert "keep a scheduler running" in verdict(stage.model, stage.now)["text"]
     stage.play("state\ntick 200\noutcome done tear")
     assert "no longer manages" in verdict(stage.model, stage.now)["text"]
+
+
+def test_a_member_that_restarts_under_a_new_agent_id_gets_the_whole_member_timeout():
+    """Its former agent has unregistered, which says nothing about the new task."""
+    stage = stage_after(f"{HEALTHY}\netcd etcd-1 leader=none\nlost etcd-2 etcd-3\ntick 20")
+    stage.play("state\noffers b:id=b2:volume=etcd-2 c:id=c2:volume=etcd-3")
+    assert launched_on(stage)[-2:] == ["b2", "c2"]
+    stage.play("running etcd-2\netcd etcd-1 etcd-2\ntick 30")
+    assert not sent(stage, c.RemoveMember)
+    stage.play("tick 40")
+    assert sent(stage, c.RemoveMember)

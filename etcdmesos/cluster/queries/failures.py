@@ -130,7 +130,7 @@ def _absence_timeout(model: Model, member: Member) -> float:
     because a replacement would first have to copy that database.
     """
     settings, timeout = model.settings, model.settings.member_timeout
-    if any(model.task_view(task.id).agent_unregistered for task in member.tasks):
+    if member.tasks and model.task_view(member.tasks[-1].id).agent_unregistered:
         timeout = min(2 * settings.probe_patience, timeout)
     elif is_loading_or_defragmenting(model, member):
         timeout = max(timeout, settings.bootstrap_limit + copy_seconds(model))
