@@ -327,7 +327,8 @@ def _forget_gone_volumes(context: Context) -> Context:
     judged = [
         volume
         for volume in record.former_volumes
-        if volume.agent_id not in blocked and record.claim_of(volume.member) not in offered
+        if volume.agent_id not in blocked
+        if record.claim_of(volume.member) not in offered or record.doubtful_volume(volume.member)
     ]
     gone = [volume for volume in judged if _is_gone(model, volume, offering_agents, unix_now)]
     remaining = tuple(volume for volume in record.former_volumes if volume not in gone)
