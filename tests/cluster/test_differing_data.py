@@ -48,3 +48,11 @@ def test_the_volume_of_a_former_member_is_kept() -> None:
     assert not gate.allows(stage.model, acts.DestroyVolume(volume), stage.now)
     stage.play(AGREE_AGAIN)
     assert gate.allows(stage.model, acts.DestroyVolume(volume), stage.now)
+
+
+def test_the_data_of_a_member_that_the_operator_removes_to_end_a_tie_is_kept() -> None:
+    """The operator may have chosen wrongly."""
+    stage = cluster_without_a_majority()
+    output = stage.play("by-hand remove etcd-2\netcd etcd-1 etcd-3 differs=etcd-3\ntick 40")
+    assert [leftover.name for leftover in stage.stored.leftovers] == ["etcd-2"]
+    assert "kill etcd-2" not in output
