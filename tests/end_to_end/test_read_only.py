@@ -14,6 +14,7 @@ from tests.end_to_end.stand import THREE_ZONES, executor_process
 from tests.support import wall_clock_waits
 from tests.support.browser import browser, needs_browser
 from tests.support.real_mesos import needed
+from tests.support.waiting import until
 
 pytestmark = needed
 
@@ -38,11 +39,14 @@ def test_members_run_only_on_agents_that_match_the_constraints(cluster):
 
 def test_sigusr1_dumps_the_stacks_without_stopping_the_scheduler(cluster):
     """A bug report about a stuck scheduler needs these stacks."""
+
+    def count_dumps():
+        cluster.scheduler.signal(signal.SIGUSR1)  # A signal during a dump is dropped.
+        return sum("runtime.py" in line and " in run" in line for line in daemon.drain())
+
     # Repeat it many times, to catch a dump that unsafely reads running threads.
-    for _ in range(200):
-        cluster.scheduler.signal(signal.SIGUSR1)
-        cluster.scheduler.daemon.wait_for_part("(most recent call first)")
-        cluster.scheduler.daemon.wait_for_part("runtime.py")
+    daemon = cluster.scheduler.daemon
+    until(lambda: count_dumps() >= 200, "200 dumps show the loop's stack")
     assert cluster.wait_until_healthy()["role"] == "leader"
 
 

@@ -227,7 +227,10 @@ def main(name: str, folder: str) -> None:
     if links.stdout:
         sys.exit("this needs a new network namespace")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    with mesos(Path(folder), agents=1) as real, Reserver(real.master.address) as scheduler:
+    with (
+        mesos(Path(folder), agents=1, may_abort=True) as real,
+        Reserver(real.master.address) as scheduler,
+    ):
         SEQUENCES[name](RealSite(real), scheduler)
 
 

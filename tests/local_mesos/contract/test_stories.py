@@ -48,6 +48,7 @@ from tests.local_mesos.contract.stands import (
 )
 from tests.local_mesos.embedded.scheduler import post_json
 from tests.support import real_mesos
+from tests.support.mesos_aborts import aborts_in
 from tests.support.real_mesos import needed
 
 StartMesos = Callable[..., Stand]
@@ -441,7 +442,9 @@ def test_a_restarted_agent_keeps_only_tasks_that_executors_reregister(
     session.wait_for_status("named", TaskState.STAGING, RECONCILIATION)
 
 
-def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(start_mesos: StartMesos) -> None:
+def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(
+    start_mesos: StartMesos, tmp_path: Path
+) -> None:
     """In mode "uuid8", the executor's updates have UUIDs of version 8, so the task stays STAGING.
 
     After the agent's restart, the executor's SUBSCRIBE lists the refused update, and the agent
@@ -456,6 +459,9 @@ def test_version_8_uuids_are_refused_and_crash_a_restarted_agent(start_mesos: St
     session.wait_for_status("t", TaskState.STAGING, RECONCILIATION)
     stand.restart(1)
     assert stand.pass_time(lambda: not stand.is_running(1), 60.0)
+    for log in tmp_path.glob("agent1/log"):  # Apache Mesos' abort would fail the test at its end.
+        assert "Not a valid UUID" in aborts_in(log.read_text(errors="replace"))[0]
+        log.write_text("")
 
 
 def test_an_executor_that_exits_fails_its_task(start_mesos: StartMesos) -> None:
