@@ -444,3 +444,12 @@ def test_giving_up_is_not_advised_while_an_agent_or_a_backup_may_have_the_data(
 ):
     stage = rebuilding(NO_QUORUM, f"reseed_timeout=10 {flags}")
     assert ("cluster=c" in stage.play(f"tick 11\n{story}".strip())) == advises_uninstall
+
+
+def test_a_copy_that_may_be_the_newest_is_read_however_often_its_agent_gets_a_new_id():
+    """No reader reports its exit, because each vanishes with its agent."""
+    stage = rebuilding(NO_QUORUM, "reseed_policy='\"proven\"'")
+    stage.play(f"copy etcd-1 {ALL}\nunreachable etcd-3")
+    for number in range(2, 7):
+        stage.play(f"tick 60\noffers c:id=c{number}")
+    assert stage.stored.leftover("etcd-3").member.agent_id == "c6"

@@ -65,8 +65,8 @@ def read_copies(context: Context) -> Context:
             continue  # Its data was not found, and the rebuild does not wait for it.
         elif copy.launches < MAX_LAUNCHES:
             context = launch_leftover_task(context, copy)
-        elif copy.name in may_be_newest and copy.task.final_state:
-            # Its tasks keep failing, but it may be the newest copy, so do not give up.
+        elif copy.name in may_be_newest:
+            # Its tasks keep failing or vanishing, but it may be the newest copy, so do not give up.
             context = _allow_more_launches(context, copy)
     return context
 
