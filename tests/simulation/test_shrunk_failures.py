@@ -162,3 +162,35 @@ def test_volumes_are_searched_for_a_restore_only_after_their_agent_has_settled()
     ]
     script = schedule.Script(faults, end=394.00653935861567)
     assert schedule.run(options, script=script).violation == ""
+
+
+def test_an_agent_does_not_abort_after_master_and_record_have_both_forgotten_a_reservation():
+    """Only the agent's own list shows it."""
+    options = Options(
+        seed=8101295,
+        agents=7,
+        keeps_sandboxes=True,
+        write_pause=15.0,
+        static_reservations=("disk",),
+        restore_answered=True,
+        backup_partial=True,
+        restore_from=True,
+        cluster_size=7,
+        volume_size=1024.0,
+        elected=False,
+        session_timeout=40.0,
+        probe_interval=30.0,
+        bootstrap_limit=10.0,
+        reseed_timeout=40.0,
+        backup_interval=1800.0,
+        change_log_interval=60.0,
+        restore_automatic=True,
+        restore_older=True,
+    )
+    faults = [
+        (251.8976639430252, registered()["AgentDeafAtOperation"](pick=28170, seconds=0.094)),
+        (296.2491406233397, registered()["AddressesChanged"](pick=53357, seconds=0.267)),
+        (959.0342240466628, registered()["RecordRolledBack"](pick=51869, seconds=0.272)),
+    ]
+    script = schedule.Script(faults, end=961.2269477774627)
+    assert schedule.run(options, script=script).violation == ""

@@ -94,7 +94,8 @@ class AdviceFollower:
     def _is_due(self, step: AdvisedStep) -> bool:
         if step.name.startswith("-") and self._attempts_since_healing[step] >= MAX_RESTARTS:
             return False
-        if step.name in _ONLY_WHEN_DOWN and self._world.clock.now == self._world.healed_at:
+        gives_up_data = step.name in (*_ONLY_WHEN_DOWN, "-restore-from")
+        if gives_up_data and self._world.clock.now == self._world.healed_at:
             return False  # the status cannot show the repairs yet
         must_wait = step.last_resort or (step.name == "restore" and self._has_found_data())
         if step.name in self._expected and (step.name in _LOSSLESS or not must_wait):

@@ -12,8 +12,9 @@ from attrs import evolve
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.local_mesos.calls import Refused
-from etcdmesos.local_mesos.embedded.state_endpoint import reservations_full
+from etcdmesos.local_mesos.embedded.state_endpoint import reservations, reservations_full
 from etcdmesos.local_mesos.model.process import Json
+from etcdmesos.local_mesos.model.resources import summary
 from etcdmesos.mesos.machines import ListedAgent, parse_agent
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.simulation.engine.channel import Channel, Channels
@@ -310,8 +311,13 @@ class SchedulerPort:
         agent = self._responsive_agent(listed.id) if listed.reregistered_at else None
         if agent is None:
             return listed
-        names = {"id": agent.disk.agent_id, "hostname": listed.hostname}
-        state = names | reservations_full(agent.disk.total)
+        total = agent.disk.total
+        state = {
+            "id": agent.disk.agent_id,
+            "hostname": listed.hostname,
+            "resources": summary(total),
+        }
+        state |= reservations(total) | reservations_full(total)
         return listed.with_own_account(parse_agent(state, is_registered=True))
 
     def _read_stderr(self, command: c.ReadLastWords) -> None:
