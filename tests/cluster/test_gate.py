@@ -267,3 +267,17 @@ def test_the_invariants_allow_a_former_member_only_a_new_task_that_starts_no_etc
     refusal = pytest.raises(InvariantBroken, match="is not a member")
     with nullcontext() if allowed else refusal:
         check_invariants(after if was_launched else stage.model, step)
+
+
+def test_the_kill_of_a_member_is_not_repeated_during_a_pause() -> None:
+    stage = stage_after("given healthy\netcd etcd-1 etcd-2")
+    assert "kill etcd-3" in stage.play("running etcd-3 healthy=false down=crashing\ntick 12")
+    stage.play("pause")
+    assert "kill etcd-3" not in stage.play("tick 60")
+    assert "kill etcd-3" in stage.play("resume\ntick 1")
+
+
+def test_a_stray_that_the_master_finds_again_during_its_kill_is_killed_again() -> None:
+    stage = stage_after("given healthy\nrunning old-1 agent=z\ncopy old-1")
+    stage.play("gone old-1 agent=z reconciled\ntick 1\nrunning old-1 agent=z reconciled")
+    assert "shutdown old-1" in stage.play("tick 30")

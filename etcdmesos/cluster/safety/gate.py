@@ -192,6 +192,8 @@ def _may_stop_task(model: Model, act: acts.StopTask, now: float) -> Verdict:
         return _grant_if(stop_is_overdue(model, leftover) or act.task_id in model.pending_kills)
     if member is None:
         return _may_stop_stray(model, act.task_id, now)
+    if model.phase == "paused" and act.task_id in model.pending_kills:
+        return _deny()  # the kill is repeated after the pause
     if (
         _ignores_reseed_stop(model, member)
         or _start_was_abandoned(model, member)  # it has no acknowledged writes
