@@ -224,7 +224,8 @@ def _handle_update_after_death(context: Context, status: TaskStatus) -> Context:
     """Ignore a late update of a dead task, but stop repeating KILL if the update is final."""
     model = context.model
     was_given_up = model.tasks[status.task_id].state is TaskState.GONE_BY_OPERATOR
-    given_up_tasks = (task.id for member in model.record.lost_members for task in member.tasks)
+    members = (*model.record.members, *model.record.lost_members)
+    given_up_tasks = (task.id for member in members for task in member.tasks)
     if status.uuid and was_given_up and status.task_id in given_up_tasks:
         context = context.update(member_returned_at=context.now)  # Its agent has sent this.
     if status.terminal:

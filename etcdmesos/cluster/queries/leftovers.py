@@ -6,7 +6,7 @@ from etcdmesos.cluster.queries.damage import survivors
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.observations import LeftoverView
-from etcdmesos.cluster.state.record import Leftover, Step
+from etcdmesos.cluster.state.record import Leftover, Role, Step
 from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
@@ -80,7 +80,9 @@ def former_survivors(model: Model) -> tuple[Leftover, ...]:
 def _could_be_seed(model: Model, leftover: Leftover) -> bool:
     """Return whether `leftover` was a voter, and a reachable executor has read its data."""
     member = leftover.member
-    if member.step is not Step.VOTER or member.corrupt or leftover.released:
+    # A bootstrap's member votes from its start, which an old record may show as JOINING.
+    has_voted = member.role is Role.VOTER and member.step in (Step.JOINING, Step.VOTER)
+    if not has_voted or member.corrupt or leftover.released:
         return False
     return bool(leftover.revision) and accepts_commands(model, leftover)
 

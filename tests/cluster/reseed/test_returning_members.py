@@ -4,9 +4,11 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.cluster.invariants.step import check_invariants
+from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.recovery_attempt import command_fields
 from etcdmesos.cluster.queries.seed_notes import reported_cluster_ids
 from etcdmesos.cluster.safety import acts, gate
+from etcdmesos.cluster.state import record
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.protocol.orders import Release
@@ -116,3 +118,17 @@ def test_the_reports_of_an_abandoned_seed_no_longer_say_whose_data_its_member_ha
     assert "c2" in reported_cluster_ids(stage.model, seed)
     stage.play("reseed\ntick 0.01")
     assert not reported_cluster_ids(stage.model, seed)
+
+
+def test_a_reseed_waits_for_the_offer_of_an_agent_that_reports_a_member_declared_dead() -> None:
+    stage = after_takeover_with_members_declared_dead()
+    assert "reseeding" not in stage.play("failed etcd-1\ntick 20")
+    assert "launch etcd-1-2" in stage.play("offers a\nstate\ntick 12")
+
+
+def test_a_former_member_can_be_the_seed_although_an_old_record_shows_it_as_joining() -> None:
+    stage = stage_after(opening_directives("former_members_need_consent", 2))
+    (leftover,) = former_survivors(stage.model)
+    joining = evolve(leftover, member=evolve(leftover.member, step=record.Step.JOINING))
+    model = evolve(stage.model, record=evolve(stage.model.record, leftovers=(joining,)))
+    assert former_survivors(model) == (joining,)
