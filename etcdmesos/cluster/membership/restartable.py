@@ -59,7 +59,8 @@ def members_to_restart(model: Model, now: float) -> tuple[Member, ...]:
     members = model.record.members
     if is_choosing_seed(model):
         # A reseed is choosing whose data to use.  Retry missing data, which could be the newest.
-        wanted = (m for m in members if m.data_gone and data_may_reappear(model, m))
+        has_returned = model.member_returned_at >= model.phase_since  # after `declare-dead`
+        wanted = (m for m in members if m.data_gone or has_returned if data_may_reappear(model, m))
     elif not _may_restart(model, now):
         return ()
     elif lacks_usable_quorum(model, now):

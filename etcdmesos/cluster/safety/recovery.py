@@ -477,7 +477,8 @@ def _can_restart_intact(model: Model, member: Member) -> bool:
     had no chance to restart.
     """
     reseed, lost_at = model.record.reseed, model.member_view(member.name).lost_at
-    is_new = reseed is not None and lost_at is not None and model.unix_time(lost_at) > reseed.began
+    # Both times are in whole seconds.
+    is_new = reseed is not None and lost_at is not None and model.unix_time(lost_at) >= reseed.began
     if is_new and exited_with_data(model, member) and not member.corrupt:
         return True
     report = recovery_report(model, member)

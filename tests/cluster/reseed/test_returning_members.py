@@ -132,3 +132,17 @@ def test_a_former_member_can_be_the_seed_although_an_old_record_shows_it_as_join
     joining = evolve(leftover, member=evolve(leftover.member, step=record.Step.JOINING))
     model = evolve(stage.model, record=evolve(stage.model.record, leftovers=(joining,)))
     assert former_survivors(model) == (joining,)
+
+
+def test_a_member_whose_exit_is_reported_in_the_reseeds_first_second_is_restarted_first() -> None:
+    stage = reseed_without_two_members()
+    began = stage.model.unix_time(stage.now)
+    reseed = evolve(stage.model.record.reseed, began=began)
+    stage.model = evolve(stage.model, record=evolve(stage.model.record, reseed=reseed))
+    assert "a majority has its data" in stage.play(f"failed etcd-2\n{SURVIVOR_IS_HELD}")
+
+
+def test_a_reseed_searches_the_disk_of_a_member_that_returns_after_it_was_declared_dead() -> None:
+    stage = after_takeover_with_members_declared_dead()
+    assert "reseeding" in stage.play("tick 10\nreport etcd-3 unheld snapshot=10\ntick 0.01")
+    assert "launch etcd-1-2" in stage.play("failed etcd-1\noffers a\nstate\ntick 1")
