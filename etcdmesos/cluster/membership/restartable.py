@@ -209,8 +209,9 @@ def restart_plans(model: Model, now: float) -> Iterator[RestartPlan]:
 
 
 def has_untried_restart(model: Model, now: float) -> bool:
-    """Return whether an offer allows the restart of a member that has not been restarted yet."""
-    return any(model.member_view(p.member.name).restart is None for p in restart_plans(model, now))
+    """Return whether an offer allows the restart of a member not yet restarted in this outage."""
+    restarts = (model.member_view(plan.member.name).restart for plan in restart_plans(model, now))
+    return any(restart is None or restart.quorum_served for restart in restarts)
 
 
 def restart_due_at(model: Model, plan: RestartPlan) -> float:

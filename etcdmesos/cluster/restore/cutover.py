@@ -30,6 +30,10 @@ def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
     assert view.latest is not None
     assert restore.point is not None
     history = (*record.restores, _history_entry(context, restore, seed))[-MAX_RECOVERY_HISTORY:]
+    # A volume that still awaits destruction may be newer than the backup.  Forget it, so that it is
+    # read like any unknown volume when it is next offered.
+    judged = (v for v in record.former_volumes if v.disposable or record.leftover(v.member))
+    context = context.update_record(former_volumes=tuple(judged))
     # Remember the former members whose data is kept, as it may have writes that the backup lacks.
     context = with_leftovers(
         context, *leftovers_after_restore(context.model, restore.point, context.now)

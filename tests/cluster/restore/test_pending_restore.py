@@ -6,7 +6,7 @@ from attrs import evolve
 from etcdmesos.cluster.leftovers.room import lost_members_without_volume
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.record import Step
+from etcdmesos.cluster.state.record import FormerMemberVolume, Step
 from etcdmesos.cluster.state.restore import RestorePoint, RestoreStage
 from etcdmesos.mesos.resources import Resource, as_reserved, as_volume
 from tests.cluster import backed_up, make
@@ -134,3 +134,38 @@ def test_an_automatic_restore_gives_way_to_a_member_that_an_offer_can_restart():
     assert stage.stored.restore
     stage.play("offers a:volume=etcd-1\ntick 1")
     assert stage.stored.restore is None
+
+
+def test_a_volume_that_awaited_destruction_before_a_restore_is_read_first():
+    """Its member was replaced before the cluster was lost, so it may be newer than the backup."""
+    before, after = (opening_directives("restore_lost", blocks) for blocks in (12, 13))
+    stage = stage_after(before)
+    volume = FormerMemberVolume(
+        member="etcd-0", framework_id="fw-1", size=512, agent_id="z", hostname="host-z", since=0
+    )
+    stage.model = evolve(stage.model, record=evolve(stage.model.record, former_volumes=(volume,)))
+    stage.play(after.removeprefix(before).strip())
+    assert stage.stored.restores
+    claim = stage.stored.claim_of("etcd-0")
+    disk = as_reserved([Resource(name="disk", amount=512, tags={"role": "*"})], claim, "etcd", "")
+    offer = evolve(make.offer("z-1", "z"), resources=(as_volume(disk[0], claim, ""),))
+    stage.feed(e.OffersReceived(offers=(offer,)))
+    assert stage.stored.leftover("etcd-0")
+    assert not any(isinstance(command, c.DestroyVolumes) for command in stage.issued_commands)
+
+
+def test_an_automatic_restore_gives_way_to_a_member_that_had_restarted_before_the_outage():
+    stage = stage_after("""\
+        given healthy backups=yes restore-policy=auto
+        running etcd-1 sandbox=/a
+        failed etcd-1
+        offers a
+        running etcd-1 sandbox=/a
+        tick 12
+        etcd
+        unreachable etcd-1 etcd-2 etcd-3
+        tick 12
+        declare-dead etcd-1 etcd-2 etcd-3
+        tick 1""")
+    assert stage.model.phase == "restoring"
+    assert "launch etcd-1-3" in stage.play("offers a\nstate\ntick 12")
