@@ -13,11 +13,14 @@ from typing import Any
 import pytest
 
 from etcdmesos.local_mesos.apache import ApacheMesos
+from etcdmesos.mesos.operations import claimed
+from etcdmesos.mesos.resources import claims_in
 from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.operators import drain, post_to_master
 from tests.end_to_end.schedulers import member_names, stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import executor_process, get, until
 from tests.end_to_end.volumes import VOLUME_FLAGS, volume_states
+from tests.local_mesos.contract.reserving import read_agent
 from tests.support.free_ports import block_of_ports
 from tests.support.real_etcd import VERSIONS, etcdctl
 from tests.support.real_mesos import mesos, needed
@@ -249,6 +252,26 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             assert (folder / "orders.db").read_text() == "paid"
             # Destroying a MOUNT volume would empty the whole disk, so that volume stays reserved.
             assert bool(members_disk(apache_mesos)) == (kind == "mount")
+
+
+def test_master_and_agent_list_the_same_volume_and_reservations_after_a_restart(
+    tmp_path: Path,
+) -> None:
+    """A difference would make the scheduler ask for another restart."""
+    with (
+        mesos(tmp_path, agents=1) as apache_mesos,
+        stand_on_master(tmp_path, apache_mesos.master.address) as stand,
+    ):
+        wait_until_healthy(stand.start_scheduler(*VOLUME_FLAGS, "-cluster-size=1"))
+        apache_mesos.agents[0].restart()
+        agent = until(
+            lambda: (read := read_agent(stand.master)) and read.own_reserved and read,
+            "the agent has registered again",
+        )
+        claim, *_ = claims_in(agent.reserved)
+        own = claimed(agent.own_reserved, claim.framework_id)
+        assert own == claimed(agent.reserved, claim.framework_id)
+        assert len(own) == len(agent.reserved)
 
 
 def _task_of(stats: dict[str, object], name: str) -> str:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from etcdmesos.local_mesos.apache import ApacheMesos
 from etcdmesos.local_mesos.embedded import EmbeddedMesos
-from tests.local_mesos.contract.reserving import ROLE, Reserver, cpus, reserved
+from tests.local_mesos.contract.reserving import ROLE, Reserver, cpus, read_agent, reserved
 from tests.local_mesos.embedded.scheduler import Json
 from tests.support.real_mesos import mesos
 from tests.support.waiting import until
@@ -184,7 +184,7 @@ def a_late_unreserve_leaves_the_books_wrong(site: Site, scheduler: Reserver) -> 
     site.hear()
     await_late_result(scheduler)
     assert is_reserved(scheduler.agent())
-    listed = scheduler.read_agent()
+    listed = read_agent(site.master)
     assert (len(listed.reserved), listed.own_reserved) == (2, ())
     await_registration(scheduler, site.announce_master)
     assert not is_reserved(scheduler.agent())

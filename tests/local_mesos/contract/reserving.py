@@ -23,6 +23,16 @@ def cpus(member: str = "a") -> list[Json]:
     return [reserved(scalar("cpus", 1), member)]
 
 
+def read_agent(master: str) -> ListedAgent | None:
+    """Return what the product's adapter reads about the master's only agent, if it is connected."""
+    (agent,) = get_json(master, "/slaves")["slaves"]
+    events = queue.Queue()
+    reader = MasterStateReader(detector=FixedMaster(master), framework_name="", post=events.put)
+    with closing(reader):
+        reader.submit(ReadAgents(agent_ids=(agent["id"],), subscription=1))
+        return next(iter(events.get(timeout=WAIT_SECONDS).agents), None)
+
+
 class Reserver(RawScheduler):
     """A framework with a role, on a Mesos with one agent."""
 
@@ -33,16 +43,6 @@ class Reserver(RawScheduler):
     def agent(self) -> Json:
         """Return the master's books of the agent, or {} if it is not registered."""
         return next(iter(get_json(self.master, "/slaves")["slaves"]), {})
-
-    def read_agent(self) -> ListedAgent:
-        """Return what the product's adapter reads about the agent."""
-        events = queue.Queue()
-        detector = FixedMaster(self.master)
-        with closing(
-            MasterStateReader(detector=detector, framework_name="", post=events.put)
-        ) as port:
-            port.submit(ReadAgents(agent_ids=(self.agent()["id"],), subscription=1))
-            return events.get(timeout=WAIT_SECONDS).agents[0]
 
     def operate(self, offer: Json, kind: str, resources: list[Json], name: str = "") -> None:
         """Send a RESERVE or UNRESERVE, with the ID `name` if that is set."""

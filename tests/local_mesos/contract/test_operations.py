@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.local_mesos.contract.reserving import ROLE, Reserver, cpus
+from tests.local_mesos.contract.reserving import ROLE, Reserver, cpus, read_agent
 from tests.local_mesos.contract.stands import EmbeddedStand, ProcessStand, RealStand
 from tests.local_mesos.embedded.scheduler import get_json, request
 from tests.support.real_mesos import needed
@@ -147,10 +147,10 @@ def test_an_agent_that_has_registered_again_lists_the_same_reservations_as_the_m
 ):
     scheduler.operate(scheduler.wait_for_unused_offer(), "RESERVE", cpus(), "one")
     scheduler.acknowledge_result(scheduler.next_result())
-    assert scheduler.read_agent().own_reserved is None
+    assert read_agent(stand.master).own_reserved is None
     stand.restart(1)
     until(lambda: scheduler.agent().get("reregistered_time"), "it registers again")
-    listed = until(lambda: (read := scheduler.read_agent()).own_reserved and read, "it answers")
+    listed = until(lambda: (read := read_agent(stand.master)).own_reserved and read, "it answers")
     assert listed.own_reserved == listed.reserved
 
 
