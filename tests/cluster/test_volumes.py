@@ -323,7 +323,11 @@ def test_an_uninstall_finishes_although_a_volume_was_removed_by_hand() -> None:
         (MISSING_VOLUME_TIMEOUT_SECONDS - 1.0, True),
         (MISSING_VOLUME_TIMEOUT_SECONDS, False),
     ):
-        after = plan_volumes(Context(model=model, event=TimerFired(), now=now))
+        unread = plan_volumes(Context(model=model, event=TimerFired(), now=now))
+        assert unread.model.record.former_volumes  # The agent itself may still list the volume.
+        view = AgentView(listed=Master().listed("b"), read_at=now, settled_at=0.0)
+        read = evolve(model, mesos=evolve(model.mesos, agents={"b": view}))
+        after = plan_volumes(Context(model=read, event=TimerFired(), now=now))
         assert bool(after.model.record.former_volumes) is waits
     without_offers = plan_volumes(
         Context(model=evolve(model, offers={}), event=TimerFired(), now=DAY)
