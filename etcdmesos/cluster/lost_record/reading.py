@@ -88,7 +88,10 @@ def _allow_more_launches(context: Context, copy: Leftover) -> Context:
     Each task fills a sandbox with programs, so the delay grows once the rebuild waits only for the
     operator.  Until then it stays short, or a repaired copy could miss the deadline.
     """
-    failed_at = leftover_view_of(context.model, copy).ended_at
+    # A task that vanishes with its agent reports no exit, so count from its launch.
+    launched_at = min(copy.task.launched_at - context.model.settings.wall_clock, context.now)
+    ended_at = leftover_view_of(context.model, copy).ended_at
+    failed_at = ended_at if copy.task.final_state else launched_at
     due_at = failed_at + search_pause(failed_at - reading_deadline(context.model))
     if context.now < due_at:
         return context.wake_by(due_at)
