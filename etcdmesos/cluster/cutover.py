@@ -58,6 +58,7 @@ def replace_cluster(
         reseed=None,
         reseed_failures=0,
         last_reseed_failure="",
+        restore=None,  # A failed one belongs to the old cluster.
         **record_changes,
     ).update(
         terms=TermHistory(),

@@ -46,7 +46,6 @@ def cut_over(context: Context, restore: Restore, seed: Member) -> Context:
         highest_revision=max(record.highest_revision, view.latest.revision),
         foreign_voters=(),
         failed_attempts=0,
-        restore=None,
         lost_members=(),
         restores=history,
     ).update(restore_view=RestoreView(), bootstrap=BootstrapView())

@@ -3,12 +3,14 @@
 import pytest
 from attrs import evolve
 
+from etcdmesos.backups.source import Source
 from etcdmesos.cluster.invariants.step import check_invariants
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.recovery_attempt import command_fields
 from etcdmesos.cluster.queries.seed_notes import reported_cluster_ids
 from etcdmesos.cluster.safety import acts, gate
 from etcdmesos.cluster.state import record
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.protocol.orders import Release
@@ -146,3 +148,12 @@ def test_a_reseed_searches_the_disk_of_a_member_that_returns_after_it_was_declar
     stage = after_takeover_with_members_declared_dead()
     assert "reseeding" in stage.play("tick 10\nreport etcd-3 unheld snapshot=10\ntick 0.01")
     assert "launch etcd-1-2" in stage.play("failed etcd-1\noffers a\nstate\ntick 1")
+
+
+def test_a_reseed_finishes_although_a_restore_has_failed_before_it() -> None:
+    stage = reseed_without_two_members()
+    stage.play(SURVIVOR_IS_HELD)
+    failed = Restore(source=Source(), stage=RestoreStage.FAILED, began=0, why="", generation=2)
+    stage.model = evolve(stage.model, record=evolve(stage.model.record, restore=failed))
+    stage.play("etcd etcd-1 revision=1000000200\nseeded etcd-1\nreport etcd-1 seeded\ntick 1")
+    assert (stage.stored.generation, stage.stored.restore) == (2, None)
