@@ -27,7 +27,7 @@ from etcdmesos.statemachine.step import Event, Step
 
 SEEDS = range(12)
 QUICK_SEEDS = SEEDS[:4]
-COVERING_SEEDS = (8430549, 8440962, 8441058, 8440890)
+COVERING_SEEDS = (8430549, 8440962, 8441058, 264)
 """Seeds that run the oracles that SEEDS miss.  If they no longer do, more seeds are tried."""
 MAX_SEEDS = 300
 NEW_SEEDS = 50
