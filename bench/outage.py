@@ -8,8 +8,8 @@ Mesos.  A client tries to write to a surviving follower until a write is acknowl
 
     follower        a follower is lost, with the scheduler's default settings
     leader          the leader is lost
-    defaults        both are lost
-    short-timeout   both, with -reseed-timeout=30s
+    timeout         both are lost, with -reseed-policy=timeout
+    short-timeout   the same, with -reseed-timeout=30s
     declare-dead    both, and `etcd-mesos-ctl declare-dead` as soon as it is accepted
 """
 
@@ -24,7 +24,7 @@ from pathlib import Path
 
 import stand
 
-CASES = ("follower", "leader", "defaults", "short-timeout", "declare-dead")
+CASES = ("follower", "leader", "timeout", "short-timeout", "declare-dead")
 SIZE = 3
 AGENTS = 5
 TIMEOUT_SECONDS = 600.0
@@ -47,6 +47,8 @@ def main() -> None:
 def _measure(case: str, ping: float, etcd: Path, folder: Path, first_port: int) -> None:
     """Switch off the machines of `case`, and print when writes resume and all members are back."""
     flags = [stand.token_flag(folder)]
+    if case.endswith("timeout"):
+        flags.append("-reseed-policy=timeout")
     if case == "short-timeout":
         flags.append("-reseed-timeout=30s")
     with (

@@ -16,7 +16,8 @@ from attrs import evolve
 from etcdmesos.cluster.queries.configured import configured_settings, own_settings
 from etcdmesos.cluster.queries.former_settings import former_settings
 from etcdmesos.cluster.queries.protections import with_protections
-from etcdmesos.cluster.state.cluster_config import ClusterConfig
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, WEEK, ClusterConfig
+from etcdmesos.cluster.state.codec import STORED_DEFAULTS
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode, Settings
@@ -51,6 +52,7 @@ def with_settings(model: Model, settings: Settings) -> Model:
 def after_takeover(model: Model, record: Record) -> Model:
     """Return `model` with the loaded `record`, and with the settings that follow from both."""
     own = own_settings(model)
+    record = _without_former_defaults(record, own.config)
     if record.config is None and own.run_mode in (RunMode.RUN, RunMode.REBUILD):
         record = evolve(
             record, used_cluster_sizes=record.used_cluster_sizes or (record.target_size,)
@@ -60,6 +62,20 @@ def after_takeover(model: Model, record: Record) -> Model:
         ):
             record = _with_size_flag(record, own)
     return _with_record(model, record)
+
+
+def _without_former_defaults(record: Record, own: ClusterConfig) -> Record:
+    """Replace the unsafe defaults that 0.2.2213 stored, unless a command or `own` names them."""
+    if record.config is None or STORED_DEFAULTS not in record.extensions:
+        return record
+    former = {"reseed-policy": "timeout", "failover-timeout-seconds": WEEK}
+    defaults = {}
+    for name in former.keys() - set_by_command(record):
+        flag = CLUSTER_FLAGS[name]
+        if getattr(record.config, flag.key) == former[name] != getattr(own, flag.key):
+            defaults[flag.key] = flag.default
+    extensions = without(record.extensions, STORED_DEFAULTS)
+    return evolve(record, config=evolve(record.config, **defaults), extensions=extensions)
 
 
 def after_applying(model: Model, config: ClusterConfig | None) -> Model:

@@ -18,7 +18,8 @@ from etcdmesos.cluster.queries.new_cluster import (
     new_cluster_blocker,
     registration_blocker,
 )
-from etcdmesos.cluster.queries.own_data import exited_with_data
+from etcdmesos.cluster.queries.own_data import exited_with_data, members_expected_back
+from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety.origin import unended_backups
 from etcdmesos.cluster.state import commands as c
@@ -240,11 +241,16 @@ def _reconcile_unreported_tasks(context: Context) -> Context:
 def _reconcile_unreachable_tasks(context: Context) -> Context:
     """Ask the master about members' unreachable tasks, with exponential backoff.
 
-    If such a task has exited, the master reports that only when it is asked.
+    If such a task has exited, the master reports that only when it is asked.  The same holds for an
+    agent that is marked gone after its task has exited, which ends the wait for that member's data.
     """
     mesos = context.model.mesos
     model = context.model
     unreachable = [task_id for task_id, view in model.task_views.items() if view.unreachable]
+    if model.quorum_watch is not None and effective_protections(model).proven_reseed:
+        expected = members_expected_back(model, context.now)
+        overdue = (member for member in model.record.members if member not in expected)
+        unreachable += [m.tasks[-1].id for m in overdue if exited_with_data(model, m)]
     tasks = _task_and_agent_ids(model, unreachable)
     if model.record.uninstalling:  # It also waits for the tasks of former members.
         tasks = tuple(lost_tasks(model).items())

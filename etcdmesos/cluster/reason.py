@@ -164,6 +164,10 @@ class Code(enum.Enum):
     )
     MAJORITY_INTACT = "a majority has its data: restarting etcd on {members} first"
     COPY_JUST_LOST = "{members} just exited or became unreachable, and may have the newest data"
+    COPY_AWAY = (
+        "waiting for {members}, which may have the newest data: start or reconnect {hosts}, or run "
+        "etcd-mesos-ctl {command} to continue without that data"
+    )
     BACKUP_NEWER = (
         "verifying backup {backup}, whose revision {revision} is newer than any survivor's"
     )
@@ -175,7 +179,8 @@ class Code(enum.Enum):
     BACKUP_WITH_LOG = "restoring revision {revision} from backup {backup} and the change log"
     SEED_HAS_WRITES = "{member} remains the seed member, because clients have written to it"
     SEED_MAY_HAVE_WRITES = (
-        "{member} remains the seed member, because clients may have written to it"
+        "{member} remains the seed member, because clients may have written to it[: start its "
+        "machine or, if no data can return, run etcd-mesos-ctl declare-dead {arguments}]"
     )
     VOLUME_KEPT = (
         "the volume of {member} is kept, because it may have writes that the cluster lacks"

@@ -74,7 +74,7 @@ def _raised_value_warnings(config: SchedulerConfig) -> Iterator[str]:
     if config.ca_cert_file and chosen < used:
         yield (
             f"-certificate-lifetime={chosen:g} is raised to {used:g}: certificates must stay valid "
-            "for as long as Mesos keeps members running without a scheduler"
+            "while no scheduler runs (see -failover-timeout-seconds)"
         )
 
 

@@ -176,7 +176,7 @@ class Options(FaultPlan):
     reseed_timeout: float = _setting(240.0)
     """`-reseed-timeout`, without its minimum."""
     reseed_policy: ReseedPolicy = field(
-        default=ReseedPolicy.TIMEOUT, converter=_reseed_policy, metadata=_SETTING
+        default=ReseedPolicy.PROVEN, converter=_reseed_policy, metadata=_SETTING
     )
     """`-reseed-policy`: `"timeout"` or `"proven"`."""
     tls: bool = _setting(False)

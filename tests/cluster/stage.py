@@ -32,7 +32,13 @@ from etcdmesos.cluster.state.constraints import parse
 from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import RollingUpdate, RunMode, Settings, VolumeSettings
+from etcdmesos.cluster.state.settings import (
+    ReseedPolicy,
+    RollingUpdate,
+    RunMode,
+    Settings,
+    VolumeSettings,
+)
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.report import health as healthz
 from etcdmesos.cluster.status.report import stats
@@ -1067,6 +1073,8 @@ def _parse_options(arguments: Iterable[str]) -> dict[str, str]:
 def _parse_setting(name: str, text: str) -> Any:
     """Parse a field of `Settings` as JSON, and any other setting as its flag's value."""
     flag = CLUSTER_FLAGS.get(name.replace("_", "-"))
+    if name == "reseed_policy":
+        return ReseedPolicy(text)
     if flag is None or name in fields_dict(Settings):
         return json.loads(text)
     value = flag.kind(text)

@@ -53,7 +53,7 @@ def test_a_reseed_under_the_strict_policy_waits_until_a_missing_backup_reappears
 
     Once that backup (`60@150`, 60 s old) is back, it is preferred to the survivor's revision 100.
     """
-    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup()
     assert "backups_unreadable" in stage.play(f"{LOSE_QUORUM}\ncatalogue {listed}\ntick 600")
     assert "backup_newer" in stage.play(f"catalogue 60@150\ntick 3\n{HOLD_SURVIVOR}")
 
@@ -63,14 +63,14 @@ def test_a_manual_reseed_does_not_wait_for_missing_backups():
 
     That blocks the automatic reseed.  After the operator's `reseed`, the survivor becomes the seed.
     """
-    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup()
     assert "backups_unreadable" in stage.play(f"catalogue\n{LOSE_QUORUM}")
     assert "waiting_for_seed" in stage.play(f"reseed\ntick 3\n{HOLD_SURVIVOR}")
 
 
-def test_the_default_reseed_policy_waits_for_missing_backups_only_until_its_timeout():
+def test_the_policy_timeout_waits_for_missing_backups_only_until_its_timeout():
     """The record names a backup, but the target lists none.  The reseed timeout is 240 s."""
-    stage = scheduler_expecting_backup()
+    stage = scheduler_expecting_backup("reseed_policy=timeout")
     assert "backups_not_read" in stage.play(f"""\
         catalogue
         {LOSE_QUORUM}
@@ -98,7 +98,7 @@ def test_a_reseed_waits_if_a_storage_mount_hides_the_newest_backup():
 
     After a restart, the target lists only the old backup at 150 again, so the reseed waits.
     """
-    stage = scheduler_expecting_backup(reseed_policy=ReseedPolicy.PROVEN)
+    stage = scheduler_expecting_backup()
     assert "may not be mounted" in stage.play("tick 1\ncatalogue\nfindings")
     stage.play("""\
         tick 1
@@ -171,9 +171,9 @@ def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OWN_FRAMEWO
     stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=backups)))
 
 
-def rebuilt_scheduler():
+def rebuilt_scheduler(flags=""):
     script = opening_directives("rebuild_wiped", 99).replace(
-        "=rebuild", "=rebuild backups=yes keep=1"
+        "=rebuild", f"=rebuild backups=yes keep=1 {flags}"
     )
     # The backup target does not answer, so the rebuild goes on without it after 30 s.
     stage = stage_after(f"{script}\ntick 30\nrunning etcd-1 etcd-2 etcd-3 reconciled\ntick 3")
@@ -214,7 +214,7 @@ def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answ
 
     A manifest might forbid automatic reseeds, so the reseed starts only after one has been read.
     """
-    stage = rebuilt_scheduler()
+    stage = rebuilt_scheduler("reseed_policy=timeout")
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
     list_backups(stage, (UNPROTECTED, 0.0))
     assert stage.stored.reseed is not None

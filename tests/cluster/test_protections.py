@@ -55,7 +55,7 @@ CHANGES = [
         "-change-log-interval=1s",
     ),
     ({"auto_reseed": False}, {}, "-auto-reseed=false"),
-    ({"reseed_policy": ReseedPolicy.PROVEN}, {}, "-reseed-policy=proven"),
+    ({}, {"reseed_policy": ReseedPolicy.TIMEOUT}, "-reseed-policy=proven"),
     ({"reseed_timeout": 3600.0}, {}, "-reseed-timeout=1h"),
     ({}, with_backups(), ""),
     (with_backups(), with_backups("7d"), ""),

@@ -175,13 +175,13 @@ def test_the_running_members_are_asked_for_their_list_before_that_of_a_disk_is_u
 
 
 def test_a_policy_that_demands_proof_needs_no_consent_once_all_copies_are_read():
-    stage = rebuilding(NO_QUORUM, "reseed_policy='\"proven\"'")
+    stage = rebuilding(NO_QUORUM)
     stage.play(ALL_COPIES_READ)
     assert chosen_cluster(stage) == "c1"
 
 
 def test_each_copy_that_is_read_extends_the_wait_for_the_others():
-    stage = rebuilding(NO_QUORUM, "reseed_timeout=20")
+    stage = rebuilding(NO_QUORUM, "reseed_timeout=20 reseed_policy=timeout")
     stage.play(f"tick 14\ncopy etcd-1 {ALL}\ntick 10")
     assert chosen_cluster(stage) == ""
     stage.play("tick 5")
@@ -312,7 +312,7 @@ def test_a_failed_reader_does_not_prove_that_the_members_own_task_has_exited(rea
 
 
 def test_consent_to_omit_a_copy_is_not_asked_for_while_one_reader_is_still_unreported():
-    stage = rebuilding(NO_QUORUM, "reseed_policy='\"proven\"'")
+    stage = rebuilding(NO_QUORUM)
     stage.play(f"copy etcd-1 {ALL}\nunreachable etcd-3\noffers c:id=c2")
     assert "reading_copies(members=etcd-2+etcd-3)" in stage.play("tick 35")
 
@@ -448,7 +448,7 @@ def test_giving_up_is_not_advised_while_an_agent_or_a_backup_may_have_the_data(
 
 def test_a_copy_that_may_be_the_newest_is_read_however_often_its_agent_gets_a_new_id():
     """No reader reports its exit, because each vanishes with its agent."""
-    stage = rebuilding(NO_QUORUM, "reseed_policy='\"proven\"'")
+    stage = rebuilding(NO_QUORUM)
     stage.play(f"copy etcd-1 {ALL}\nunreachable etcd-3")
     for number in range(2, 7):
         stage.play(f"tick 60\noffers c:id=c{number}")

@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdmesos.backups.source import Source
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.codec import MIGRATIONS, decode, encode
 from etcdmesos.cluster.state.record import (
     SCHEMA,
@@ -281,7 +282,9 @@ def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
 def test_applied_settings_are_written_as_they_were_stored() -> None:
     """Schema 7 adds `config`, the applied settings, here with a UNIQUE constraint."""
     example = (EXAMPLES / "schema-7.json").read_bytes()
-    assert contains_all(json.loads(example), json.loads(encode(decode(example))))
+    stored, written = json.loads(example), json.loads(encode(decode(example)))
+    defaults = json.loads(json.dumps(attrs.asdict(ClusterConfig())))  # they are not written
+    assert contains_all(stored, written | {"config": defaults | written["config"]})
     with pytest.raises(RecordUnreadable, match="damaged"):
         decode(example.replace(b"UNIQUE", b"NONSENSE"))
 

@@ -88,7 +88,7 @@ def test_a_dead_member_is_listed_as_failed_and_not_serving() -> None:
 def test_quorum_loss_is_reported_first_and_with_the_planned_reseed() -> None:
     """Only etcd-1 responds, without a leader, and over 200 s of the reseed timeout are left."""
     lost = model_and_time_after("""\
-        given healthy
+        given healthy reseed_policy=timeout
         etcd etcd-1 leader=none progress=lost
         tick 20
         unreachable etcd-2 etcd-3

@@ -167,12 +167,20 @@ def test_a_failed_restore_keeps_the_data_of_a_member_that_may_have_served_unseen
     assert bool(leftovers_after_failed_restore(stage.model, stage.now)) == is_kept
 
 
+def test_a_restore_waits_for_its_unreachable_seed_until_the_advised_command():
+    stage = stage_after(RESTORE_LAUNCHED, "tick 0.1\nlent\nfetched etcd-4\ntick 0.1")
+    said = stage.play("report etcd-4 seeded\nunreachable etcd-4\ntick 1000")
+    assert "seed_may_have_writes(member=etcd-4, arguments=etcd-4)" in said
+    stage.play("declare-dead etcd-4\ntick 10")
+    assert stage.stored.member("etcd-4") is None
+
+
 @pytest.mark.parametrize("has_seeded", [True, False])
 def test_a_restore_that_gives_up_an_unreachable_member_keeps_only_a_seeds_volume(has_seeded):
     stage = stage_after(
-        RESTORE_LAUNCHED.replace("backups=yes", "backups=yes role=etcd volume=512").replace(
-            "etcd-3", 'etcd-3 ended="for good"'
-        ),
+        RESTORE_LAUNCHED.replace(
+            "backups=yes", "backups=yes role=etcd volume=512 reseed_policy=timeout"
+        ).replace("etcd-3", 'etcd-3 ended="for good"'),
         "tick 0.1\nlent\nfetched etcd-4\ntick 0.1",
         *["report etcd-4 seeded"] * has_seeded,
         "unreachable etcd-4\ntick 1000",

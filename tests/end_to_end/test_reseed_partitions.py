@@ -34,14 +34,12 @@ def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
 ) -> None:
     """etcd-1 and etcd-2 (PARTITIONED) restart in another network namespace, where they serve.
 
-    The policy `proven` starts no reseed.  The policy `timeout` does, and warns of a second cluster.
+    The default policy starts no reseed.  The policy `timeout` does, and warns of a second cluster.
     That cluster is stopped when it returns, and the new cluster lacks its writes.
     """
     with (
         other_network() as namespace,
-        running_cluster(
-            tmp_path, QUICK_RESEED, *PROVEN_POLICY, mesos=SHORT_AGENT_TIMEOUT
-        ) as cluster,
+        running_cluster(tmp_path, QUICK_RESEED, mesos=SHORT_AGENT_TIMEOUT) as cluster,
     ):
         hosts = {name: cluster.members()[name]["hostname"] for name in PARTITIONED}
         survivor_pid = cluster.etcd_pid("etcd-3")
@@ -86,9 +84,6 @@ def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
         assert not put_to_partitioned(cluster, namespace, old_writer, seconds=2)
         missing = assert_reseed_guarantees(cluster, report)
         assert {write.revision for write in old_writer.acknowledged} <= set(missing)
-
-
-PROVEN_POLICY = ("-reseed-policy=proven",)
 
 
 def put_to_partitioned(

@@ -61,7 +61,7 @@ def test_former_members_become_the_cluster_when_the_reseeded_member_dies(disks):
 
     The two return 20 s later, and their data must serve the earlier writes again.
     """
-    world, _ = cluster_with_writes(**disks)
+    world, _ = cluster_with_writes(reseed_policy="timeout", **disks)
     writes = set(world.ledger.acknowledged)
     assert world.inject(faults.ReseededMemberDies(seconds=20.0))
     wait_until(world, lambda: not world.executors.running)
@@ -73,7 +73,7 @@ def former_members_return_from_a_partition():
 
     The agents delete a sandbox as soon as its task has ended.
     """
-    world, writes = cluster_with_writes(keeps_sandboxes=False)
+    world, writes = cluster_with_writes(keeps_sandboxes=False, reseed_policy="timeout")
     survivor, *former = world.executors.running
     cut_off = tuple(executor.container.host.name for executor in former)
     others = tuple(name for name in world.network.endpoints if name not in cut_off)
@@ -356,7 +356,7 @@ def test_a_lost_cluster_names_the_deactivated_agents_of_its_former_members():
 
     Then its volume is destroyed, and only the deactivated agents have the data.
     """
-    world, writes = cluster_with_writes(**VOLUMES)
+    world, writes = cluster_with_writes(reseed_policy="timeout", **VOLUMES)
     assert world.inject(faults.DrainedAgentsReboot(pick=ALL_BUT_ONE))
     wait_until(world, lambda: saved_record(world).reseeds)
     assert world.inject(VolumeDestroyed())
@@ -380,7 +380,7 @@ def test_a_rebuild_after_a_power_cut_restarts_the_majority_whose_tasks_have_fail
     One of three agents is marked as gone.  The other two return, and every acknowledged write must
     be served again.
     """
-    world, _ = cluster_with_writes(**VOLUMES)
+    world, _ = cluster_with_writes(reseed_policy="timeout", **VOLUMES)
     assert world.inject(faults.RecordLostWithAgentGone())
     world.restart_schedulers(run_mode=RunMode.REBUILD)
     assert_recovers(world)

@@ -13,6 +13,7 @@ def cluster_with_taken_ports(count: int) -> World:
     """Return a cluster of three in which `count` members have failed to restart for several times
     -reseed-timeout."""
     recovery = {"reseed_timeout": 20.0, "backup_interval": 1800.0, "restore_automatic": True}
+    recovery["reseed_policy"] = "timeout"
     world = healthy_cluster(
         None, 4, cluster_size=3, keeps_sandboxes=True, probe_interval=5.0, **recovery
     )
@@ -81,7 +82,13 @@ def test_a_majority_that_shares_the_survivors_agent_is_replaced_only_if_it_canno
     The oracles must not take the survivor's executor as proof that the others could run.
     """
     world = healthy_cluster(
-        None, 1, cluster_size=3, single_instance=False, volume_size=512.0, reseed_timeout=20.0
+        None,
+        1,
+        cluster_size=3,
+        single_instance=False,
+        volume_size=512.0,
+        reseed_timeout=20.0,
+        reseed_policy="timeout",
     )
     world.run(20.0)
     world.mesos.fail_next_launch(world.mesos.agents[0], failures)

@@ -180,7 +180,7 @@ def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
     A new master reports nothing about its ended task, but the rebuild must finish with the other
     two members.
     """
-    world = cluster_on_volumes()
+    world = cluster_on_volumes(reseed_policy="proven")
     *_, late = hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.hosts[late].disk.unmount()
@@ -199,14 +199,13 @@ def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
     assert_restarted_with_every_write(world)
 
 
-def test_scheduler_state_recovery_waits_for_all_members_in_strict_mode() -> None:
+def test_scheduler_state_recovery_waits_for_all_members() -> None:
     """All three machines lose power, the record is lost, and only two machines return.
 
-    With -reseed-policy=proven, no timeout ends the wait for etcd-3.  Only the operator does.
+    No timeout ends the wait for etcd-3.  Only the operator does.
     """
-    world = cluster_on_volumes()
+    world = cluster_on_volumes(reseed_policy="proven")
     hosts = member_hosts(world)
-    world.restart_schedulers(reseed_policy=ReseedPolicy.PROVEN)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(3 * RESEED_TIMEOUT)
     assert "the data of etcd-3 cannot be read" in status_text(world)
@@ -261,7 +260,7 @@ def test_the_reseed_policy_survives_a_scheduler_restart_during_state_recovery() 
 
     The next scheduler has a weaker policy, but the rebuilt record must keep `proven`.
     """
-    world = cluster_on_volumes(reseed_policy=ReseedPolicy.PROVEN)
+    world = cluster_on_volumes(reseed_policy="proven")
     hosts = member_hosts(world)
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)

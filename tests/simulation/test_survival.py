@@ -47,7 +47,8 @@ def test_a_minor_failure_needs_no_operator_and_loses_nothing(failure, seconds_ba
 
 def test_simulated_recovery_times_are_within_25_percent_of_those_on_real_mesos():
     """The seconds are those that bench/outage.py measured: see docs/reference/benchmarks.md."""
-    machine, majority = survival_of("machine", advise=False), survival_of("majority", advise=False)
+    machine = survival_of("machine", advise=False)
+    majority = survival_of("majority", advise=False, reseed_policy="timeout")
     assert machine.seconds_without_writes == 0
     assert machine.seconds_until_members_back == pytest.approx(68, rel=0.25)
     assert majority.seconds_without_writes == pytest.approx(323, rel=0.25)
@@ -66,14 +67,15 @@ def test_without_auto_reseed_a_lost_majority_waits_for_the_operator():
 def test_a_partition_causes_split_brain_only_with_automatic_reseed_after_a_timeout():
     """A majority is cut off for 420 s, and its client writes once a second.
 
-    With the default settings, the minority is reseeded, so those writes are lost.
+    With -reseed-policy=timeout, the minority is reseeded, so those writes are lost.
     """
-    result = survival_of("partition", **FEW_PROBES)
+    result = survival_of("partition", reseed_policy="timeout", **FEW_PROBES)
     assert result.two_clusters
     assert result.lost_writes > 400
     assert result.advice.flags == "-reseed-policy=proven"
     for safe in (
         result.advice.effects,
+        survival_of("partition", advise=False, **FEW_PROBES),
         survival_of("partition", advise=False, auto_reseed=False, **FEW_PROBES),
     ):
         assert not (safe.two_clusters)
@@ -204,7 +206,9 @@ def test_following_all_advice_gives_the_promised_results():
         config = SchedulerConfig(master="mesos1:5050", probe_interval_seconds=15, **settings)
         return survival_report(config, failures=["majority", "partition"], seeds=1, advise=advise)
 
-    advice = {failure: result.advice for failure, result in report(True).items()}
+    advice = {
+        failure: result.advice for failure, result in report(True, reseed_policy="timeout").items()
+    }
     assert [item.flags for item in advice.values()] == ["-backup-url=URL", "-reseed-policy=proven"]
     for failure, result in report(False, **BACKUPS, reseed_policy="proven").items():
         assert asdict(advice[failure].effects).items() <= asdict(result).items()

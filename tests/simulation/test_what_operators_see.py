@@ -139,12 +139,13 @@ def test_member_whose_sandbox_is_known_to_be_empty_is_replaced_without_a_restart
     assert sum(event["kind"] == "launch" for event in world.history()) == 3 + launches
 
 
-def test_predicted_and_recorded_outage_times_match_what_clients_experienced(world):
+def test_predicted_and_recorded_outage_times_match_what_clients_experienced(tmp_path):
     """Two of three members lose power.
 
     The reseed follows after Mesos has noticed that and -reseed-timeout (240 s) has passed.  A
     client that writes twice a second measures the real outage.
     """
+    world = ObservedWorld(tmp_path, reseed_policy="timeout")
     world.power_off_members("etcd-1", "etcd-2")
     world.run(15.0)
     early, (first, second, *_) = world.status(), world.status_lines()

@@ -23,6 +23,7 @@ from etcdmesos.cluster.queries.launch_config import NEW_HOSTNAME_KEY
 from etcdmesos.cluster.queries.members import dead_names, seconds_silent
 from etcdmesos.cluster.queries.missing_data import found_no_data
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
+from etcdmesos.cluster.queries.own_data import exited_with_data
 from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record, member_name
 from etcdmesos.cluster.reason import Reason, member_death_reason
@@ -62,6 +63,8 @@ def handle_task_updated(context: Context) -> Context:
         context = context.update(gone_agents=context.model.gone_agents | {status.agent_id})
     mesos = context.model.mesos
     updated_link = evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {status.task_id})
+    if gives_up_data(context.model, status):
+        return record_task_death(context.update(mesos=updated_link), evolve(status, confirmed=True))
     if context.model.known_dead(status.task_id) and not _disproves_death(context.model, status):
         return _handle_update_after_death(context.update(mesos=updated_link), status)
     if _rejects_duplicate_launch(context, status):
@@ -213,6 +216,14 @@ def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
             mesos, unacknowledged_updates={**mesos.unacknowledged_updates, status.uuid: status}
         )
     )
+
+
+def gives_up_data(model: Model, status: TaskStatus) -> bool:
+    """Return whether `status` is the operator's word that an exited member's machine is gone."""
+    member = model.record.member_of_task(status.task_id)
+    if member is None or status.state is not TaskState.GONE_BY_OPERATOR:
+        return False
+    return status.task_id == member.tasks[-1].id and exited_with_data(model, member)
 
 
 def _disproves_death(model: Model, status: TaskStatus) -> bool:
@@ -424,11 +435,12 @@ def record_task_death(context: Context, status: TaskStatus) -> Context:
     model = context.model
     # Stop reconciling the task: no more updates will come, and the master may not know it.
     unreconciled = model.mesos.unreconciled_tasks - {status.task_id}
+    failed = model.counters.failed + (not gives_up_data(model, status))  # count each exit once
     updated = context.update_task_view(status.task_id, unreachable_since=None).update(
         mesos=evolve(model.mesos, unreconciled_tasks=unreconciled),
         tasks={**model.tasks, status.task_id: status},
         record=model.record.with_task_exit(status.task_id, status.state.value),
-        counters=evolve(model.counters, failed=model.counters.failed + 1),
+        counters=evolve(model.counters, failed=failed),
         pending_kills=without(model.pending_kills, status.task_id),
     )
     new_model = updated.model

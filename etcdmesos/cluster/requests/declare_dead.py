@@ -10,7 +10,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.missing_data import stop_waiting_for_data
-from etcdmesos.cluster.observe.tasks import record_task_death
+from etcdmesos.cluster.observe.tasks import gives_up_data, record_task_death
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.members import assumed_unreachable, seconds_silent, statuses
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
@@ -97,7 +97,7 @@ def handle_declare_dead(context: Context) -> Context:
         m.name for m in model.record.members if m.name in names and _only_searches(model, m)
     ]
     for status in declared_dead_statuses(model.record, set(names).difference(searching)):
-        if not model.known_dead(status.task_id):
+        if not model.known_dead(status.task_id) or gives_up_data(model, status):
             context = record_task_death(context, status)
     answer = f"declared {', '.join(names)} dead"
     if searching:

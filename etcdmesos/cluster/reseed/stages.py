@@ -287,8 +287,8 @@ def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision |
     deadline = wait.until or _stage_deadline(model, _confirmation_timeout(model) + extra_wait)
     # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
     # next reseed tries it again.
-    abandon_at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.AUTO_RESEED_DISABLED)
-    if context.now < deadline and wait.reason.code not in abandon_at_once:
+    at_once = (Code.COPY_NEWER, Code.COPY_JUST_LOST, Code.COPY_AWAY, Code.AUTO_RESEED_DISABLED)
+    if context.now < deadline and wait.reason.code not in at_once:
         return NotYet(deadline, wait.reason)
     return d.Abandoned(why=f"no seed member could start: {wait.reason}")
 

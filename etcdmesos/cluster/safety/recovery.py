@@ -1,6 +1,6 @@
 """These rules of the gate cover reseeds and restores.  `gate.py` states them in prose."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.addresses import has_new_address, names_at_new_address
@@ -68,9 +68,10 @@ from etcdmesos.cluster.safety.missing_data import wait_for_data_search, wait_for
 from etcdmesos.cluster.safety.operations import Operation, operation_blocker
 from etcdmesos.cluster.safety.seed_choice import (
     backups_unreadable,
-    recently_lost_voters,
+    members_away,
     unreadable_copy_reason,
     verdict_by_policy,
+    wait_for_members_away,
     wait_for_unread_backups,
 )
 from etcdmesos.cluster.state.model import Model, QuorumWatch
@@ -178,6 +179,8 @@ def _may_recall_former_members(model: Model, since: float, now: float) -> Verdic
         names = tuple(sorted(leftover.name for leftover in former))
         return Wait(Reason(Code.ONLY_FORMER_MEMBERS_LEFT, members=names, revision=best.revision))
     rivals = may_still_serve(possible_voter_sets(model.record), dead_names(model), held=reachable)
+    if not rivals and (wait := _wait_without_limit(model, now)):
+        return wait
     return _grant_after_timeout(model, rivals, since, now, allow_unproven=not policy.proven_reseed)
 
 
@@ -231,6 +234,10 @@ def _unreadable_copy_blocker(model: Model) -> Reason | None:
 def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Verdict:
     """Grant the reseed once all members and backups that may still return have had their time."""
     verdict = _reseed_timeout_verdict(model, watch.waiting_since, now)
+    if isinstance(verdict, Wait) and verdict.until is None:
+        return verdict
+    if wait := _wait_without_limit(model, now):
+        return wait
     if isinstance(verdict, Wait):
         return verdict
     if wait := wait_for_remaining_disks(model, now):
@@ -240,11 +247,24 @@ def _verdict_after_timeouts(model: Model, watch: QuorumWatch, now: float) -> Ver
     return _wait_for_quorum_to_return(model, watch, now) or verdict
 
 
+def _wait_without_limit(model: Model, now: float) -> Wait | None:
+    """Return a Wait if only the missing members or the operator can end the outage, or None.
+
+    Survivors that are a quorum first get their restart, which is the first stage of a reseed.
+    """
+    names = {member.name for member in survivors(model)}
+    if _is_quorum_to_restart(model, names) and not model.record.reseed_failures:
+        return None
+    wait = wait_for_members_away(model, members_away(model), "reseed", now)
+    return wait if wait and wait.until is None else None
+
+
 def _wait_for_quorum_to_return(model: Model, watch: QuorumWatch, now: float) -> Wait | None:
     """Return a Wait if a voter was just lost or a majority has just returned, or None."""
     # Each voter that was just lost gets -reseed-timeout to return with its data.  A majority that
     # has just returned gets time to elect a leader.
-    deadlines = list(recently_lost_voters(model, now).values())
+    just_lost = wait_for_members_away(model, members_away(model), "reseed", now)
+    deadlines = [just_lost.until] if just_lost and just_lost.until else []
     if watch.majority_reachable_since is not None:
         deadlines.append(
             watch.majority_reachable_since + min(ELECTION_SECONDS, reseed_timeout(model))
@@ -463,11 +483,13 @@ def _majority_to_restart(model: Model) -> tuple[str, ...]:
     again if all these voters were already restarted during this outage.
     """
     intact = frozenset(m.name for m in voters(model.record) if _can_restart_intact(model, m))
-    are_a_quorum = may_be_quorum(model.record, intact)
-    not_yet_restarted = any(
-        model.member_view(name).intact_restart_seconds is None for name in intact
-    )
-    return tuple(sorted(intact)) if are_a_quorum and not_yet_restarted else ()
+    return tuple(sorted(intact)) if _is_quorum_to_restart(model, intact) else ()
+
+
+def _is_quorum_to_restart(model: Model, names: Set[str]) -> bool:
+    """Return whether the members `names` are a quorum that this outage has yet to restart."""
+    not_restarted = any(model.member_view(name).intact_restart_seconds is None for name in names)
+    return not_restarted and may_be_quorum(model.record, names)
 
 
 def _can_restart_intact(model: Model, member: Member) -> bool:
@@ -521,7 +543,8 @@ def _may_discard_absent_seed(model: Model, act: DiscardSeed, now: float) -> Verd
         return Granted(may_have_writes)  # restarting it on its data keeps failing
     if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
         return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
-    # -reseed-policy decides how long to wait for the seed to return.
+    if effective_protections(model).proven_reseed:
+        return Wait(Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name, arguments=seed.name))
     return verdict_by_policy(model, may_have_writes, act.since, now)
 
 
@@ -602,8 +625,8 @@ def _wait_for_restore_conditions(model: Model, now: float) -> Wait | None:
     if strays := model.stray_tasks():
         # These tasks are no longer members, but may have newer data than the backup.
         return Wait(Reason(Code.WAITING_FOR_END, members=tuple(sorted(strays))))
-    if lost := recently_lost_voters(model, now):
-        return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(lost)), max(lost.values()))
+    if wait := wait_for_members_away(model, members_away(model), "restore", now):
+        return wait
     if missing := describe_missing_backup(model):
         return Wait(Reason(Code.BACKUPS_MISSING, said=missing))
     return None

@@ -4,7 +4,7 @@ The gate waits for a copy that is known to be newer until the operator names ano
 -reseed-policy applies only to copies that may be newer.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
@@ -86,20 +86,15 @@ def _grant_unless_newer_data_may_exist(model: Model, act: ChooseSeed, now: float
 
 
 def _wait_for_copies_out_of_reach(model: Model, act: ChooseSeed, now: float) -> Wait | None:
-    """Delay an automatic reseed for recently lost voters or unread backups, or return None.
+    """Delay an automatic reseed for missing members or unread backups, or return None.
 
     Either may have writes that `act.snapshot` lacks.
     """
-    just_lost = recently_lost_voters(model, now)
-    lost_voters = tuple(
-        m.name
-        for m in voters(model.record)
-        if m.name in just_lost and not _snapshot_has_writes_of(model, m, act)
-    )
     if _current_reseed(model).by_operator:
         return None
-    if lost_voters:
-        return Wait(Reason(Code.COPY_JUST_LOST, members=lost_voters))
+    away = [m for m in members_away(model) if not _snapshot_has_writes_of(model, m, act)]
+    if wait := wait_for_members_away(model, away, "reseed", now):
+        return Wait(wait.reason)
     # A scheduler that took over during the reseed may lack the flags to read the backups.  So that
     # wait counts from the takeover, when it subscribed to Mesos.
     return wait_for_unread_backups(model, model.mesos.subscribed_at, now)
@@ -356,18 +351,37 @@ def backups_unreadable(model: Model) -> bool:
     return failed or bool(describe_missing_backup(model))
 
 
-def recently_lost_voters(model: Model, now: float) -> dict[str, float]:
-    """Return until when to wait for each voter that was just lost and may have data, by name."""
+def members_away(model: Model) -> list[Member]:
+    """Return the voters that cannot be reached, and whose data is not known to be gone.
+
+    A task's exit does not prove that: its machine may only be shut down.
+    """
     reachable = reachable_members(model)
+    missing = (member for member in voters(model.record) if member not in reachable)
+    return [m for m in missing if exited_with_data(model, m) or not model.has_exited(m)]
+
+
+def wait_for_members_away(
+    model: Model, away: Sequence[Member], command: str, now: float
+) -> Wait | None:
+    """Return a Wait for the members `away`, which the operator's `command` ends, or None.
+
+    With -reseed-policy=timeout, each gets only -reseed-timeout from its loss.
+    """
+    if away and effective_protections(model).proven_reseed:
+        names = tuple(member.name for member in away)
+        hosts = tuple(dict.fromkeys(member.hostname or member.host for member in away))
+        return Wait(Reason(Code.COPY_AWAY, members=names, hosts=hosts, command=command))
     timeout = reseed_timeout(model)
-    return {
+    deadlines = {
         member.name: lost_at + timeout
-        for member in voters(model.record)
-        if member not in reachable
-        and (lost_at := model.member_view(member.name).lost_at) is not None
-        and lost_at > now - timeout
-        and (exited_with_data(model, member) or not model.has_exited(member))
+        for member in away
+        if (lost_at := model.member_view(member.name).lost_at) is not None
+        and now < lost_at + timeout
     }
+    if not deadlines:
+        return None
+    return Wait(Reason(Code.COPY_JUST_LOST, members=tuple(deadlines)), max(deadlines.values()))
 
 
 def _current_reseed(model: Model) -> Reseed:

@@ -24,6 +24,8 @@ etcd's FAQ says: "an etcd cluster probably should have no more than seven nodes"
 EXECUTOR_CPUS = 0.1
 EXECUTOR_MEMORY = 64.0
 RESEED_TIMEOUT = 240.0
+WEEK = 7 * DAY
+TEN_YEARS = 3650 * DAY
 ELECTIONS_BEFORE_RESEED = 5
 """Election time-outs that a lost quorum must last: a vote that nobody wins is repeated after up to
 two of them."""
@@ -64,7 +66,7 @@ class ClusterConfig:
     # Mesos
     mesos_offer_refuse_seconds: float = f.setting(f.duration, 15.0,
         "how long Mesos waits before it offers a declined agent again", limit=f.NOT_NEGATIVE)
-    failover_timeout_seconds: float = f.setting(f.duration, 7 * DAY,
+    failover_timeout_seconds: float = f.setting(f.duration, TEN_YEARS,
         "how long the cluster may run without a scheduler before Mesos kills it",
         limit=f.NOT_NEGATIVE)
 
@@ -134,11 +136,11 @@ class ClusterConfig:
         "when a majority is lost, automatically start a new cluster from the best surviving "
         "member; if false, run etcd-mesos-ctl reseed yourself")
     reseed_timeout: float = f.setting(f.duration, RESEED_TIMEOUT,
-        "how long a majority must be lost before an automatic reseed; there is no wait if too "
-        "many members are known to be dead", limit=f.min_seconds(_MIN_FAILURE_SECONDS))
-    reseed_policy: Literal["timeout", "proven"] = f.setting(f.text, "timeout",
-        "what to do if members that Mesos has declared lost may still be serving: reseed anyway "
-        "(timeout), or wait for etcd-mesos-ctl reseed (proven)")
+        "how long a majority must be lost before an automatic reseed; there is no wait if its "
+        "data is known to be gone", limit=f.min_seconds(_MIN_FAILURE_SECONDS))
+    reseed_policy: Literal["timeout", "proven"] = f.setting(f.text, "proven",
+        "what to do if missing members may have newer data, or may still be serving: wait for them "
+        "or for your command (proven), or give them up after -reseed-timeout (timeout)")
 
     # Backups and restores
     backup_interval: float = f.setting(f.duration, 1800.0,
@@ -198,9 +200,9 @@ def reseed_timeout(config: ClusterConfig) -> float:
 
 
 def certificate_lifetime_for(lifetime: float, failover_timeout: float) -> float:
-    """Return how long members' certificates are valid: at least twice the failover timeout.
+    """Return how long members' certificates are valid: at least twice a scheduler's absence.
 
-    Only a scheduler renews them, after a third of their lifetime.  The rest must outlast its
-    absence.
+    Only a scheduler renews them, after a third of their lifetime.  Its absence lasts at most the
+    failover timeout.  Ten years stand for no timeout, and then a week is assumed.
     """
-    return max(lifetime, 2 * failover_timeout)
+    return max(lifetime, 2 * (failover_timeout if failover_timeout < TEN_YEARS else WEEK))

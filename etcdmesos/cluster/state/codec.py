@@ -12,6 +12,7 @@ import attrs
 import cattrs
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.record import SCHEMA, Record
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.mesos import json_text
@@ -41,10 +42,17 @@ _converter.register_unstructure_hook_factory(
 _converter.register_structure_hook_factory(
     attrs.has, lambda kind: make_dict_structure_fn(kind, _converter, **_overrides(kind))
 )
+# Applied settings omit their defaults, so that a better default reaches existing clusters.
+_converter.register_unstructure_hook(
+    ClusterConfig, make_dict_unstructure_fn(ClusterConfig, _converter, _cattrs_omit_if_default=True)
+)
+
+STORED_DEFAULTS = "stored_defaults"
+"""Marks, in `extensions`, a loaded record whose applied settings include defaults."""
 
 
 def encode(record: Record) -> bytes:
-    """Return the bytes to store for `record`: all of its fields, in the current schema."""
+    """Return the bytes to store for `record`, in the current schema."""
     return json.dumps(_converter.unstructure(record), sort_keys=True).encode()
 
 
@@ -67,11 +75,14 @@ def decode(data: bytes) -> Record:
             raise RecordTooNew(f"{message}: run the version that wrote it, or a newer one")
         raise RecordUnreadable(message)
     try:
-        return _converter.structure(migrated(raw, SCHEMA), Record)
+        record = _converter.structure(migrated(raw, SCHEMA), Record)
     except Exception as error:
         # cattrs raises an ExceptionGroup with errors of any type.  All make the record unusable.
         detail = "; ".join(cattrs.transform_error(error))
         raise RecordUnreadable(f"the stored record is damaged: {detail}") from error
+    if record.config and _converter.unstructure(record.config).keys() != raw["config"].keys():
+        return attrs.evolve(record, extensions={**record.extensions, STORED_DEFAULTS: True})
+    return record
 
 
 # Each migration takes the JSON of schema n, and returns that of schema n + 1 without changing its

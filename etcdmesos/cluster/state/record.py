@@ -19,6 +19,7 @@ from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
 from etcdmesos.cluster.state.restore import CompletedRestore, Restore
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos.resources import Claim
+from etcdmesos.mesos.tasks import TaskState
 
 SCHEMA = 7
 MAX_RECOVERY_HISTORY = 10
@@ -556,13 +557,17 @@ class Record:
     def with_task_exit(self, task_id: str, state: str) -> Record:
         """Return the record with the task marked as exited in the Mesos state `state`.
 
-        Nothing changes if the task belongs to no member, or if its exit is already saved.
+        Nothing changes if the task belongs to no member.  Only the operator's word that its machine
+        is gone replaces a saved exit.
         """
         member = self.member_of_task(task_id)
         if member is None:
             return self
+        replaces = state == TaskState.GONE_BY_OPERATOR.value
         tasks = tuple(
-            evolve(task, final_state=task.final_state or state) if task.id == task_id else task
+            evolve(task, final_state=state)
+            if task.id == task_id and (replaces or not task.final_state)
+            else task
             for task in member.tasks
         )
         return self.with_member(evolve(member, tasks=tasks))

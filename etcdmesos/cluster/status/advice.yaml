@@ -217,6 +217,9 @@ reasons:
     off.  Only if they are, [declare the members
     dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of).  Otherwise, repair the network, because a reseed
     would lose their latest writes, and could leave two clusters serving
+  copy_away: >-
+    Start the listed machines and their agents, and the members restart with all writes.  The command in the message
+    gives up the writes that only they have, so run it only [if they are gone](guide/runbooks.md#a-majority-is-lost)
   reseed_backoff, seed_failed: >-
     Fix the cause that `etcd-mesos-ctl events` shows.  If the scheduler is waiting to retry, run `etcd-mesos-ctl reseed`
   restore_failed_before, lost_again: >-

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from etcdmesos.cluster.state.cluster_config import reseed_timeout
-from etcdmesos.config.scheduler import failover_timeout
+from etcdmesos.cluster.state.cluster_config import TEN_YEARS, reseed_timeout
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, failover_timeout
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.scheduler.configuration import record_is_in_zookeeper
 from etcdmesos.simulation.survival.experiment import Effects
@@ -20,12 +20,21 @@ def conditions(options: Options, failure: str, effects: Effects) -> Iterator[str
     yield from _data_conditions(options, failure, effects)
     yield from _placement_conditions(options, failure, effects)
     if failure in _WITHOUT_SCHEDULER and not effects.seconds_until_members_back:
-        timeout = duration(failover_timeout(options.scheduler_config()))
-        yield f"Mesos has a scheduler again within {timeout}; after that it kills all members"
+        yield from _absence_conditions(options.scheduler_config())
     if failure in ("partition", "power-cut") and not effects.max_seconds_of_lost_writes:
         yield "no operator starts a recovery before the majority has returned"
     if failure == "slow-member":
         yield f"clients wait {duration(FAILURES[failure].write_timeout)} for a slow write"
+
+
+def _absence_conditions(config: SchedulerConfig) -> Iterator[str]:
+    """Yield how soon a scheduler must be back."""
+    if (timeout := failover_timeout(config)) < TEN_YEARS:
+        left = duration(timeout)
+        yield f"Mesos has a scheduler again within {left}; after that it kills all members"
+    elif config.ca_cert_file:
+        left = duration(certificate_lifetime(config) * 2 / 3)
+        yield f"a scheduler returns within {left}; after that the members' certificates may expire"
 
 
 def _data_conditions(options: Options, failure: str, effects: Effects) -> Iterator[str]:
@@ -38,7 +47,8 @@ def _data_conditions(options: Options, failure: str, effects: Effects) -> Iterat
     )
     if all_tasks_exit and not config.volume_size:
         yield "the dead tasks' sandboxes still exist (-volume-size removes this condition)"
-    if failure == "power-cut" and (config.auto_reseed or config.restore_policy == "auto"):
+    is_automatic = config.auto_reseed or config.restore_policy == "auto"
+    if failure == "power-cut" and is_automatic and config.reseed_policy == "timeout":
         yield f"agents that return offer their data within {duration(reseed_timeout(config))}"
     if config.backup_url and effects.max_seconds_of_lost_writes and not effects.two_clusters:
         yield "the backup target survives, and was working until the failure"

@@ -11,6 +11,7 @@ from functools import cache
 
 from attrs import astuple, evolve, frozen
 
+from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.errors import BadUsage
 from etcdmesos.simulation import schedule
 from etcdmesos.simulation.invariants import ImpossibleWorld, Invariant, Runaway, Violation
@@ -59,6 +60,7 @@ class Setup:
             PLAIN,
             agents=RECOVERIES[self.operation].agents_without_spares + spare_agents,
             static_clients=False,
+            reseed_policy=ReseedPolicy.TIMEOUT,  # so that an old majority is left
             volume_size=4096.0 if self.storage == "volumes" else 0.0,
             backup_interval=1800.0 if self.backups == "backups" else 0.0,
         )

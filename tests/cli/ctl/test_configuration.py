@@ -78,12 +78,11 @@ def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(run_c
     names = ("cluster-size", "member-timeout", "sandbox-cpu-limit", "sandbox-mem-limit")
     own_values = ["3 file", "2m file", "0.5 flag", "2048MB default"]
     text = "cluster-size: 5\nsandbox-mem-limit: 1GB\n"
-    assert run_config("apply", "-dry-run", text=text).splitlines()[1:7] == [
+    assert run_config("apply", "-dry-run", text=text).splitlines()[1:6] == [
         "cluster-size 3 -> 5",
         "sandbox-mem-limit 2048MB -> 1024MB (needs a rollout)",
         "these are reset, because the file lacks them:",
         "  member-timeout 2m -> 1m",
-        "  reseed-policy proven -> timeout",
         "all settings now come from the record, and outrank the schedulers' files",
     ]
     assert values_and_sources(run_config, *names) == own_values

@@ -19,6 +19,7 @@ from tests.cluster.crash_world import Crash
 from tests.cluster.reseed.survivors import ReseedWorld, Survivor
 
 FAST = {
+    "reseed_policy": ReseedPolicy.TIMEOUT,  # it also reseeds beside unreachable members
     "reseed_timeout": 30.0,
     "seed_limit": 20.0,
     "measure_limit": 10.0,

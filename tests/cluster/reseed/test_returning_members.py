@@ -45,7 +45,7 @@ def test_a_corrupt_member_that_returns_does_not_count_towards_an_intact_majority
 def test_a_member_that_had_its_time_to_restart_does_not_end_the_reseed() -> None:
     """The task of etcd-2 has failed before the reseed, and its agent has made no offer since."""
     stage = stage_after("""\
-        given healthy reseed_timeout=20
+        given healthy reseed_timeout=20 reseed_policy=timeout
         running etcd-2 sandbox=/b
         etcd etcd-1 leader=none progress=lost
         failed etcd-2 etcd-3

@@ -128,7 +128,8 @@ def test_a_lost_member_counts_as_without_a_volume_only_while_its_reservation_lac
 def test_an_automatic_restore_gives_way_to_a_member_that_an_offer_can_restart():
     """The member's data was missing, but its agent may have mounted the disk since."""
     stage = stage_after(
-        "given healthy size=1 backups=yes restore-policy=auto role=etcd volume=512",
+        "given healthy size=1 backups=yes restore-policy=auto role=etcd volume=512"
+        " reseed_policy=timeout",
         "running etcd-1 sandbox=/a\netcd\nfailed etcd-1\ncatalogue 600\ntick 300",
     )
     assert stage.stored.restore

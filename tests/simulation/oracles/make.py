@@ -23,7 +23,9 @@ from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.oracles import Ledger, registered
 from etcdmesos.statemachine.step import Command, CommandDone, Event, Step
 
-OPTIONS = Options(constraints="hostname:UNLIKE:forbidden", backup_interval=60.0)
+OPTIONS = Options(
+    constraints="hostname:UNLIKE:forbidden", backup_interval=60.0, reseed_policy="timeout"
+)
 SETTINGS = OPTIONS.settings()
 OWN_FRAMEWORK = ListedFramework(
     id="fw", name="etcd-simulated", active=True, connected=True, tasks=()

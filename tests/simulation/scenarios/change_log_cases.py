@@ -20,6 +20,7 @@ def cluster_with_change_log(cores: Cores | None = None, **options: Any) -> World
     """Return a cluster that has a backup, and some change log segments after it."""
     defaults = {"backup_interval": 1800.0, "change_log_interval": INTERVAL, "write_pause": 1.0}
     defaults |= {"restore_automatic": True, "reseed_timeout": 40.0, "ping_timeout": 5.0}
+    defaults |= {"reseed_policy": "timeout"}
     world = healthy_cluster(cores, **{"agents": 4, "cluster_size": 3} | defaults | options)
     world.run(30.0)
     return world

@@ -35,7 +35,12 @@ RESTORES = {"backup_interval": 1800.0, "restore_automatic": True}
 
 def _cluster_with_writes(cores: Cores | None, agents: int, **options: Any) -> World:
     world = healthy_cluster(
-        cores, agents, cluster_size=3, reseed_timeout=40.0, ping_timeout=5.0, **options
+        cores,
+        agents,
+        cluster_size=3,
+        reseed_timeout=40.0,
+        ping_timeout=5.0,
+        **{"reseed_policy": "timeout"} | options,
     )
     world.run(20.0)
     return world

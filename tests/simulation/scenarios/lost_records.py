@@ -21,6 +21,7 @@ RESEED_TIMEOUT = 40.0
 def cluster_on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged writes."""
     defaults = {"cluster_size": 3, "volume_size": 512.0, "keeps_sandboxes": True}
+    defaults["reseed_policy"] = "timeout"  # it leaves old majorities, and rebuilds without them
     world = healthy_cluster(
         cores, agents, reseed_timeout=RESEED_TIMEOUT, ping_timeout=5.0, **defaults | options
     )

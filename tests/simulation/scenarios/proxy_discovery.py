@@ -14,7 +14,15 @@ from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, 
 
 def cluster_behind_a_proxy(cores: Cores | None = None, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged a write through the proxy."""
-    world = healthy_cluster(cores, 4, cluster_size=3, proxy=True, reseed_timeout=10.0, **options)
+    world = healthy_cluster(
+        cores,
+        4,
+        cluster_size=3,
+        proxy=True,
+        reseed_policy="timeout",
+        reseed_timeout=10.0,
+        **options,
+    )
     assert cluster_of_next_write(world) == saved_record(world).cluster_id
     return world
 

@@ -183,7 +183,7 @@ def the_seeds_disk_is_full(cores: Cores | None = None) -> World:
 
 def the_majority_is_back_in_time(cores: Cores | None = None) -> World:
     """A partition heals just as the survivor is asked for a snapshot, which it is slow to take."""
-    world = _cluster_of_three(cores)
+    world = _cluster_of_three(cores, reseed_policy="timeout")
     members = executors_by_member(world)
     away = [members[name].container.host.name for name in ("etcd-1", "etcd-2")]
     pairs = [(host, other) for host in away for other in world.network.endpoints if other != host]

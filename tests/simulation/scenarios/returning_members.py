@@ -19,7 +19,7 @@ def _reseed_without_newer_members(cores: Cores | None, *, partition: bool, **opt
 
     They are cut off if `partition` is true, and powered off otherwise.
     """
-    timeouts = {"reseed_timeout": 40.0, "ping_timeout": 5.0}
+    timeouts = {"reseed_policy": "timeout", "reseed_timeout": 40.0, "ping_timeout": 5.0}
     world = healthy_cluster(cores, 3, cluster_size=3, keeps_sandboxes=True, **timeouts, **options)
     hosts = {
         name: executor.container.host.name for name, executor in executors_by_member(world).items()

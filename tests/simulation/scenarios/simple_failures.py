@@ -76,7 +76,14 @@ def the_master_rejects_a_launch(cores: Cores | None = None) -> World:
 
 
 def the_master_fails_over_while_a_reseed_waits(cores: Cores | None = None) -> World:
-    world = healthy_cluster(cores, agents=4, cluster_size=3, reseed_timeout=40.0, ping_timeout=1.0)
+    world = healthy_cluster(
+        cores,
+        agents=4,
+        cluster_size=3,
+        reseed_policy="timeout",
+        reseed_timeout=40.0,
+        ping_timeout=1.0,
+    )
     for name in ("etcd-1", "etcd-2"):
         world.mesos.power_off(executors_by_member(world)[name].container.host.name)
     world.run(30.0)
@@ -87,7 +94,14 @@ def the_master_fails_over_while_a_reseed_waits(cores: Cores | None = None) -> Wo
 
 def the_majority_is_briefly_cut_off_twice(cores: Cores | None = None) -> World:
     """Mesos cannot reach two members, and quorum is lost twice for less than the reseed timeout."""
-    world = healthy_cluster(cores, agents=4, cluster_size=3, reseed_timeout=40.0, ping_timeout=1.0)
+    world = healthy_cluster(
+        cores,
+        agents=4,
+        cluster_size=3,
+        reseed_policy="timeout",
+        reseed_timeout=40.0,
+        ping_timeout=1.0,
+    )
     hosts = [executors_by_member(world)[name].container.host.name for name in ("etcd-1", "etcd-2")]
     survivor = executors_by_member(world)["etcd-3"].container.host.name
     cut_links(world, [(host, "master") for host in hosts])
