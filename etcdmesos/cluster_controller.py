@@ -13,9 +13,7 @@ _PLACEHOLDERS = Artifacts(
     executor_uri="http://scheduler.invalid/executor",
     etcd_uri="http://scheduler.invalid/etcd",
     etcd_sha256="0" * 64,
-    restorer=Restorer(
-        name="etcdutl", uri="http://scheduler.invalid/etcdutl", sha256="0" * 64, bumps=True
-    ),
+    restorer=Restorer(name="etcdutl", uri="http://scheduler.invalid/etcdutl", sha256="0" * 64),
 )
 
 

@@ -100,7 +100,7 @@ class Invariant(enum.Enum):
         copies were unreachable for as long as the reseed policy waits, or if an operator accepted
         the loss. No reseed or automatic restore replaces a majority whose data is intact and
         reachable. The last copy of such a write is never destroyed without an operator's consent.
-        No revision is issued twice if the restore tool can raise revisions."""
+        No revision is issued twice."""
     CHANGE_LOG = """The change log holds exactly what the cluster committed. A point-in-time restore
         has every write up to that point and none after it. Neither a reseed nor a restore of the
         newest backup loses a write that is in the log. Segments that the newest backup needs are

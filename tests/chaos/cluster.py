@@ -8,7 +8,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
 from itertools import product
-from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -87,8 +86,6 @@ class ChaosCluster:
     witness: Witness
     schedulers: list[SchedulerProcess] = field(factory=list)
     members: list[dict[str, Any]] = field(factory=list)
-    newest_since: float = inf
-    """Since when all members run the newest etcd, whose tools raise revisions in a new cluster."""
     needs_rollout: bool = False
     """Whether the record was rebuilt since the last rollout, and lacks the executors' versions."""
     old_records: list[bytes] = field(factory=list)
@@ -189,8 +186,6 @@ class ChaosCluster:
             )
 
         self.wait_for(settled, "the cluster is healthy")
-        if {member["version"] for member in self.members} == {NEWEST}:
-            self.newest_since = min(self.newest_since, time.monotonic())
 
     def _all_members_run(self) -> bool:
         """Return whether each member's executor and etcd run.  The scheduler's view may lag."""

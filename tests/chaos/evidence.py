@@ -112,10 +112,7 @@ class Clients:
         histories.append(
             History(present.cluster_id, logs, excerpts[0].compacted, excerpts=excerpts)
         )
-        return [
-            evolve(history, raised=since[history.cluster] > cluster.newest_since)
-            for history in histories
-        ]
+        return [evolve(history, raised=True) for history in histories]
 
     def _watched_history(self, cluster: int) -> History:
         """Return the history of a past cluster, from the watch that got furthest."""

@@ -701,8 +701,8 @@ class Faults:
         """Restore a backup over the running cluster."""
         cluster = self.cluster
         cluster.settle()
-        if cluster.newest_since > time.monotonic() or cluster.needs_rollout:
-            # This needs the tools of the newer etcd, and executors that are known to support it.
+        if cluster.needs_rollout:
+            # This needs executors that are known to support it.
             print("; first ", end="")
             self.inject("cluster_rolled_out")
             cluster.settle()

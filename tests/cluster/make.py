@@ -105,13 +105,12 @@ def _copy_differences(target: Any, *, before: Any, after: Any) -> Any:
     return evolve(target, **values)
 
 
-def artifacts(*, bumps: bool = True, etcd_version: str = "") -> Artifacts:
-    """Return artifacts.  `bumps` is whether their restore tool can bump the revision."""
+def artifacts(*, etcd_version: str = "") -> Artifacts:
     return Artifacts(
         executor_uri="http://x/e",
         etcd_uri="http://x/d",
         etcd_sha256=etcd_version.replace(".", "") or "ab",
-        restorer=Restorer(name="etcdutl", uri="http://x/u", sha256="cd", bumps=bumps),
+        restorer=Restorer(name="etcdutl", uri="http://x/u", sha256="cd"),
         etcd_version=etcd_version,
     )
 

@@ -250,7 +250,6 @@ class Stage(
         - `volume=MIB`: Keep the members' data on persistent volumes of this size.
         - `etcd=VERSION`: The version of the scheduler's etcd.
         - `kept=VERSION`: An etcd version that the scheduler has kept from an earlier start.
-        - `bumps=no`: The restore tool cannot bump revisions.
         - `backups=yes`: Give the scheduler a backup target.
         - `keep=RETENTION`: The value of -backup-keep.
         - `drills=SECONDS`: The time between restore drills.  By default there are none.
@@ -265,9 +264,8 @@ class Stage(
             constraints = parse(texts.pop("constraints", ""))
             run_mode = RunMode(texts.pop("run_mode", "run"))
             backups, restore = backup_settings(texts), restore_settings(texts)
-            bumps = texts.pop("bumps", "yes") == "yes"
             etcd_version, kept = texts.pop("etcd", ""), texts.pop("kept", "")
-            artifacts = make.artifacts(bumps=bumps, etcd_version=etcd_version)
+            artifacts = make.artifacts(etcd_version=etcd_version)
             if kept:
                 artifacts = evolve(artifacts, kept=(make.artifacts(etcd_version=kept),))
             rolling = RollingUpdate(texts.pop("rolling_update", "manual"))

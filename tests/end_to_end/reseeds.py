@@ -42,16 +42,14 @@ def wait_for_reseed(cluster: RealCluster) -> dict[str, Any]:
 def assert_reseed_guarantees(cluster: RealCluster, report: Mapping[str, Any]) -> list[int]:
     """Assert that only writes after the seed's revision were lost, and return their revisions.
 
-    The seed must also accept a write.  If the reseed bumped the revision, that write's revision
-    must exceed all earlier ones.
+    The seed must also accept a write.  That write's revision must exceed all earlier ones.
     """
     url = cluster.members()[report["member"]]["clientURL"]
     first_new_revision = put(url, "first", "write")
     lost = lost_revisions(cluster.writers, url)
     assert all(revision > report["revision"] for revision in lost), lost
     assert len(lost) <= max(0, highest_acknowledged_revision(cluster) - report["revision"])
-    if report["bump"]:
-        assert first_new_revision > highest_acknowledged_revision(cluster)
+    assert first_new_revision > highest_acknowledged_revision(cluster)
     return lost
 
 

@@ -63,7 +63,7 @@ def assert_data_restored(url: str, report: dict[str, Any]) -> None:
     assert int(lease["TTL"]) > 0
     assert lease["keys"] == [to_base64("key-0")]
     first_new_revision = put(url, "first", "write")
-    assert first_new_revision > (LAST_REVISION if report["bump"] else report["revision"])
+    assert first_new_revision > max(LAST_REVISION, report["revision"] + report["bump"])
 
 
 def other_framework_flags(folder: Path, number: int) -> tuple[str, ...]:

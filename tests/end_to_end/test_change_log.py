@@ -159,21 +159,12 @@ def _assert_fetch_matches_source(
 
 
 def _assert_restores_to(cluster: RealCluster, writer: Writer, state: ClusterState) -> None:
-    """Restore the cluster to `state`, and check its keys, leases and users.
-
-    etcd 3.4.23 cannot bump revisions, so it can restore only a lost cluster.
-    """
-    raises_revisions = cluster.version != "3.4.23"
-    if not raises_revisions:
-        cluster.destroy_all_members()
-    over_living = ("-over-living",) if raises_revisions else ()
-    cluster.ctl("restore", *over_living, f"-at={state.revision}", "-wait")
+    """Restore the cluster to `state`, and check its keys, leases and users."""
+    cluster.ctl("restore", "-over-living", f"-at={state.revision}", "-wait")
     cluster.wait_until_healthy()
     with cluster.client() as client:
         restored = read_state(client, 0)
         assert restored.entries == state.entries
-        if not raises_revisions:  # a bump compacts the history, which changes the hash
-            assert restored.hash == state.hash
         assert_leases_restored(client, state, writer)
         assert users_of(client) == {"root", "shop"}
         later = sorted(write for write in writer.acknowledged if write.revision > state.revision)

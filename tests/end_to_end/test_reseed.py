@@ -52,8 +52,7 @@ def test_losing_two_of_three_members_reseeds_from_the_survivor(
             True,
             False,
         )
-        # Only newer tools can raise revisions.
-        assert report["bump"] >= 10**9 if version != "3.4.23" else report["bump"] == 0
+        assert report["bump"] >= 10**9
         # Only writes after the survivor's revision may be missing.
         assert_reseed_guarantees(cluster, report)
         after = cluster.stats()

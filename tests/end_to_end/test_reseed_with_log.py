@@ -79,8 +79,6 @@ class MajorityLoss:
         with self.cluster.client(self.survivor["name"]) as client:
             missing, new_state = writer.missing(client), read_state(client, 0)
             assert_leases_restored(client, new_state, writer)
-            if not report["bump"]:  # a bump compacts the history
-                assert read_state(client, logged_state.revision) == logged_state
         print(f"lost {len(missing)} of {len(writer.acknowledged)} writes; {report['text']}")
         assert [
             write

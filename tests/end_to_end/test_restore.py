@@ -1,7 +1,7 @@
 """Backups restore a lost cluster, and bootstrap new clusters.
 
-The restored cluster has every key and lease of the backup, and a new cluster ID.  If its etcd can
-bump revisions, they exceed all earlier ones.
+The restored cluster has every key and lease of the backup, and a new cluster ID.  Its revisions
+exceed all earlier ones.
 """
 
 import json
@@ -54,13 +54,14 @@ def test_a_lost_cluster_is_restored(tmp_path: Path) -> None:
         cluster.destroy_all_members()
         dry_run = cluster.ctl("restore", "-dry-run=true")
         assert name in dry_run
-        assert "clients see some of them twice" in dry_run  # 3.4.23 cannot raise revisions
+        assert "raised revisions" in dry_run
         output = cluster.ctl("restore", "-wait")
         assert "restoring from latest: see" in output
         assert "restoring a backup, step " in output
         assert f"restored from {name}" in output.splitlines()[-1]
         report = wait_for_restore(cluster, before)
-        assert (report["source"], report["bump"], report["by_operator"]) == (name, 0, True)
+        assert (report["source"], report["by_operator"]) == (name, True)
+        assert report["bump"] >= BUMP
         assert report["past"] == []  # the former members left no data
         assert f"restored from {name}" in cluster.ctl("events")
         assert_no_secret_leaks(cluster)

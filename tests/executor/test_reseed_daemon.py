@@ -101,8 +101,7 @@ def test_the_executor_starts_a_new_cluster_from_its_snapshot_and_can_undo_that(
     assert (daemon.sandbox / "HELD").read_text() == "held by epoch 2, generation 2\n"
     unhealthy = daemon.agent.next_update(state="TASK_RUNNING", healthy=False)
     assert unhealthy["message"] == "held by epoch 2, generation 2"
-    # The restore tool of this old version cannot raise the revision.
-    bump = 0 if daemon.version == "3.4.23" else 1_000_000
+    bump = 1_000_000
     seed = Seed(
         **common,
         token="seed",

@@ -1,4 +1,4 @@
-"""Writes a bbolt file without free pages, from entries that come in the order of their names.
+"""Writes a bbolt file without a free list, from entries that come in the order of their names.
 
 Only one unfinished page per level of a tree is held in memory.
 """
@@ -18,10 +18,11 @@ _CHILDREN_MIN = 2
 class Writer:
     """Writes a new bbolt file.  All methods raise OSError."""
 
-    def __init__(self, file: BinaryIO, page_size: int) -> None:
+    def __init__(self, file: BinaryIO, page_size: int, pages: int = bbolt.META_PAGES) -> None:
+        """Write after the first `pages` pages of `file`, which the new trees may link to."""
         self.page_size = page_size
         self._file = file
-        self._pages = bbolt.META_PAGES
+        self._pages = pages
         # The root page of each finished bucket, by name.
         self._roots: dict[bytes, int] = {}
         file.seek(self._pages * page_size)
@@ -71,13 +72,13 @@ class Tree:
         self._levels: list[list[tuple[bytes, int]]] = []
         """(First key, page number) of each page that has no parent yet, by level (0 is leaves)."""
         self._children_per_branch = 0
-        """How many children fit a branch page.  It is 0 until `_link` estimates it from a key."""
+        """How many children fit a branch page.  It is 0 until `link` estimates it from a key."""
 
     def add_leaf(self, first_name: bytes, leaf: bytes) -> None:
         """Append a leaf page copied from another bbolt file.  `first_name` is its first key."""
         _, _, count, _ = bbolt.PAGE.unpack_from(leaf)
         page = self._writer.add_page(bbolt.IS_LEAF, count, leaf[bbolt.PAGE.size :])
-        self._link(0, first_name, page)
+        self.link(0, first_name, page)
 
     def extend(self, entries: Iterable[tuple[bytes, bytes]]) -> None:
         """Write the (name, value) `entries` to new leaf pages, filling each page in turn."""
@@ -113,9 +114,9 @@ class Tree:
         """Write one leaf page from a flat list in which names and values alternate."""
         body = bbolt.leaf_body(names_and_values, self._flags)
         page = self._writer.add_page(bbolt.IS_LEAF, len(names_and_values) // 2, body)
-        self._link(level=0, first_name=names_and_values[0], page=page)
+        self.link(level=0, first_name=names_and_values[0], page=page)
 
-    def _link(self, level: int, first_name: bytes, page: int) -> None:
+    def link(self, level: int, first_name: bytes, page: int) -> None:
         """Queue `page` for a parent, and write a branch once its `level` has enough pages."""
         if level == len(self._levels):
             self._levels.append([])
@@ -136,4 +137,4 @@ class Tree:
         del self._levels[level][:count]
         page = self._writer.add_page(bbolt.IS_BRANCH, count, bbolt.branch_body(children))
         first_name, _ = children[0]
-        self._link(level + 1, first_name, page)
+        self.link(level + 1, first_name, page)

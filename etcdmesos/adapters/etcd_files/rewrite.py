@@ -147,6 +147,32 @@ def remove_leased(source: Path, to: Path) -> WrittenSnapshot:
         )
 
 
+def raise_revision(path: Path, bump: int) -> None:
+    """Add `bump` to the revision of the database at `path`, and mark its history as compacted.
+
+    Like `etcdutl snapshot restore --bump-revision --mark-compacted`, which older releases lack,
+    this adds an entry without a key, and schedules a compaction that etcd runs at its start.  It
+    works in place, to need no space for a copy.  Raises NotReadable and OSError.
+    """
+    with Database(path) as database, path.open("r+b") as file:
+        source = database.reader
+        name = buckets.first_key_of_revision(database.facts.revision + bump)
+        writer = Writer(file, source.meta.page_size, source.meta.pages)
+        keys = Tree(writer)
+        for _, leaf in source.leaves(buckets.KEYS):
+            first, _ = bbolt.first_and_last_name(leaf)
+            if page := bbolt.PAGE.unpack_from(leaf)[0]:
+                keys.link(0, first, page)
+            else:  # the only leaf of a small bucket has no page of its own
+                keys.add_leaf(first, leaf)
+        keys.extend([(name, b"")])
+        writer.add_bucket(buckets.KEYS, keys)
+        meta = dict(source.entries(buckets.META)) | {buckets.SCHEDULED_COMPACTION: name}
+        writer.add_entries(buckets.META, sorted(meta.items()))
+        _copy_buckets(source, writer, source.buckets - {buckets.KEYS, buckets.META}, ())
+        writer.finish()
+
+
 def _create_file(path: Path) -> BinaryIO:
     """Replace `path` with an empty private file.  Open descriptors can still read the old one."""
     path.unlink(missing_ok=True)

@@ -3,7 +3,6 @@
 import os
 import re
 import subprocess
-from functools import lru_cache
 from pathlib import Path
 
 from etcdmesos.adapters.processes.child_process import with_bundled_loader
@@ -55,26 +54,12 @@ def find_restore_tool(
     return program
 
 
-def supports_bump_revision(tool: Path) -> bool:
-    """Return whether the tool's `snapshot restore` has --bump-revision.  Raises Unavailable."""
-    return "--bump-revision" in _restore_help(tool)
-
-
 def _restore_help(program: Path) -> str:
     """Return the output of `program snapshot restore --help`, or "" if it cannot run."""
     try:
-        return _cached_restore_help(program.absolute(), program.stat().st_ctime_ns)
+        return read_help(program, "snapshot", "restore")
     except OSError:
         return ""
-
-
-@lru_cache(maxsize=8)
-def _cached_restore_help(program: Path, _changed_at: int) -> str:
-    """Return the help of `snapshot restore`.
-
-    `_changed_at` invalidates the cache for a new file.
-    """
-    return read_help(program, "snapshot", "restore")
 
 
 def read_help(program: Path, *command: str) -> str:

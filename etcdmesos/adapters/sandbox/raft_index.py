@@ -16,7 +16,7 @@ from pathlib import Path
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
 from etcdmesos.adapters.etcd_files.protobuf import Message, encode_message
 from etcdmesos.adapters.sandbox import wal
-from etcdmesos.adapters.sandbox.files import move, write_atomically
+from etcdmesos.adapters.sandbox.files import write_atomically
 from etcdmesos.etcd import buckets
 from etcdmesos.etcd.bbolt import NotReadable, damaged_file_error
 
@@ -46,12 +46,7 @@ def raise_index(data: Path, index: int) -> None:
     Raises EtcdMesosError and OSError.  The data is then unusable, and must be restored again.
     """
     log_file, log_end, frames = _frames_to_append(data, index)
-    # If only the database had the new index, etcd would skip every write as already applied.  So
-    # the log is hidden until all files agree: after a crash, no executor takes over data without a
-    # log.
-    unfinished_log = data / f"{wal.FOLDER}.unfinished"
-    move(data / wal.FOLDER, unfinished_log)
-    with open(unfinished_log / log_file, "r+b") as log:
+    with open(data / wal.FOLDER / log_file, "r+b") as log:
         _overwrite(log.fileno(), log_end, frames)
     for path in sorted((data / "member/snap").glob("*.snap")):
         _replace_raft_snapshot(path, index)
@@ -59,7 +54,6 @@ def raise_index(data: Path, index: int) -> None:
         # bbolt has checksums only for its meta pages, so a value can be changed in place.
         _, offset = _consistent_index(database.fileno())
         _overwrite(database.fileno(), offset, buckets.NUMBER.pack(index))
-    move(unfinished_log, data / wal.FOLDER)
 
 
 def _frames_to_append(data: Path, index: int) -> tuple[str, int, bytes]:

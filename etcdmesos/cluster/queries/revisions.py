@@ -3,9 +3,6 @@
 Clients must never see the same revision twice with different data.  The record therefore has the
 highest revision ever seen, which never decreases, and a restore bumps the snapshot's revisions
 above it.
-
-Some tools cannot bump revisions (etcdctl before 3.4.27).  The current cluster's revisions may then
-be lower than the highest ever seen, so the two are tracked separately.
 """
 
 from etcdmesos.cluster.state.model import Model
@@ -29,8 +26,8 @@ def highest_revision(model: Model) -> int:
 def newest_visible_revision(model: Model) -> int:
     """Return the newest known revision that clients of the current cluster may have seen.
 
-    That is normally the record's highest revision.  After a reseed or restore without a revision
-    bump, that number may be the old cluster's, so the members' probes are used instead.
+    That is normally the record's highest revision.  Earlier versions could recover without a bump.
+    That number may then be the old cluster's, so the members' probes are used instead.
     """
     record = model.record
     recovery = next(
@@ -47,21 +44,12 @@ def revision_of(model: Model, member: Member) -> int:
     return -1 if latest is None else latest.revision
 
 
-def can_bump_revisions(model: Model) -> bool:
-    """Return whether this scheduler's restore tool can bump a snapshot's revisions."""
-    restorer = model.settings.artifacts.restorer
-    return restorer is not None and restorer.bumps
-
-
 def revision_bump(model: Model, revision: int, generation: int) -> int:
     """Return how much to add to the revisions of a snapshot that is restored as `generation`.
 
-    `revision` is the snapshot's own revision.  The result is 0 if the restore tool cannot bump
-    revisions.  Each attempt gets a larger bump, because clients may have written to the seed of an
-    earlier attempt.
+    `revision` is the snapshot's own revision.  Each attempt gets a larger bump, because clients may
+    have written to the seed of an earlier attempt.
     """
-    if not can_bump_revisions(model):
-        return 0
     # A rebuilt record lacks the earlier revisions, but each generation may have added one bump.
     earlier_bumps = REVISION_BUMP * (model.record.generation - 1)
     highest = max(

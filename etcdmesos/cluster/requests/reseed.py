@@ -23,7 +23,7 @@ from etcdmesos.cluster.queries.members import (
 from etcdmesos.cluster.queries.quorum import may_still_serve, possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, unreachable_majority
 from etcdmesos.cluster.queries.recovery_attempt import seed_of, stopped_names
-from etcdmesos.cluster.queries.revisions import can_bump_revisions, highest_revision
+from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, refusal
 from etcdmesos.cluster.replies import (
     phase_blocker,
@@ -207,10 +207,7 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
     source = "its snapshot"
     if backup and backup.revision > max(revisions, default=0):
         source = f"backup {backup.name}"
-    if can_bump_revisions(model):
-        numbering = "with raised revisions"
-    else:
-        numbering = "with the snapshot's revisions, so clients may see them go back"
+    seeding = f"restores {source} as a new cluster, with raised revisions"
     learners = survivors_if_all_learners(model)
     warnings = [f"warning: {_learner_warning(model, learners)}"] if learners else []
     stoppable = ", ".join(member.name for member in _stoppable_members(model, now))
@@ -219,7 +216,7 @@ def _describe_steps(model: Model, now: float, seed_name: str) -> list[str]:
         "1. every member that answers saves a snapshot",
         f"2. etcd is stopped on {stoppable}, and the data is kept",
         "3. if the best survivor saved no snapshot, one is made from a copy of its data",
-        f"4. {seed} sets its data aside and restores {source} as a new cluster, {numbering}",
+        f"4. {seed} sets its data aside and {seeding}",
         "5. once the new cluster commits writes, the other members are stopped",
         "6. new members join it as learners",
         *_describe_change_log(model, seed_name),

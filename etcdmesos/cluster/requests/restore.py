@@ -26,7 +26,6 @@ from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
 from etcdmesos.cluster.queries.own_data import only_doubtful_data_is_left
 from etcdmesos.cluster.queries.revisions import (
-    can_bump_revisions,
     highest_revision,
     newest_visible_revision,
     revision_of,
@@ -118,11 +117,6 @@ def rollback_blocker(model: Model, now: float) -> Reason | None:
         or external_members_blocker(model)
     ):
         return blocker
-    if not can_bump_revisions(model):
-        return refusal(
-            "the restore tool cannot bump revisions, so clients would not notice the restore: use "
-            "at least etcdutl 3.5.10 or etcdctl 3.4.27, or restore with -prefix"
-        )
     if model.settings.backups is None:
         return refusal("an undo backup is required first: start the scheduler with -backup-url")
     if member_to_back_up(model, assess(model, now), now) is None:
@@ -355,14 +349,10 @@ def _describe_loss(model: Model, backup: Manifest, restored_revision: int) -> st
 
 def _restore_steps(model: Model) -> list[str]:
     """Describe the steps that restore a lost cluster."""
-    if can_bump_revisions(model):
-        numbering = "raised revisions"
-    else:
-        numbering = "the backup's revisions, so clients see some of them twice"
     return [
         "1. the backup is checked: its size, its SHA-256, and the hash that etcd wrote at its end",
         "2. one member is launched without data; it fetches the backup and checks all three again",
-        f"3. it restores the backup as a new cluster, with a new cluster ID and {numbering}",
+        "3. it restores the backup as a new cluster, with a new cluster ID and raised revisions",
         "4. the scheduler verifies that the new cluster commits writes",
         "5. the other members join it as learners",
         *map(str, data_left_behind_reasons(model.record)),

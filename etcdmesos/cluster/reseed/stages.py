@@ -35,7 +35,6 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     seed_started,
     unreleased_members,
 )
-from etcdmesos.cluster.queries.revisions import can_bump_revisions
 from etcdmesos.cluster.queries.seed_candidates import ranked_candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
@@ -214,8 +213,6 @@ def _decide_to_end_early(context: Context, reseed: Reseed) -> Decision | None:
         return d.QuorumReturned(why="enough members have returned to form a quorum")
     if model.settings.artifacts.restorer is None:
         return d.Abandoned(why="this scheduler cannot restore snapshots")
-    if reseed.cluster_was_serving and not can_bump_revisions(model):
-        return d.Abandoned(why="this scheduler's restore tool cannot bump revisions")
     return None
 
 

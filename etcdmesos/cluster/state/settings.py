@@ -174,8 +174,6 @@ class Restorer:
     """etcdutl, or before etcd 3.5 etcdctl."""
     uri: str
     sha256: str
-    bumps: bool = False
-    """Whether the program can raise the revision of the data that it restores."""
 
     @property
     def tool(self) -> Tool:

@@ -192,7 +192,7 @@ def _describe_restore_data(restore: CompletedRestore) -> str:
     if restore.highest_revision:
         sentences.append(f"The highest revision seen was {restore.highest_revision}.")
     if not restore.bump:
-        # The revision was not raised, so new writes reuse the numbers of the missing ones.
+        # An earlier version did not raise the revision, so new writes reuse the missing numbers.
         sentences.append("Clients may see some revisions twice.")
     if restore.undo_backup:
         sentences.append(f"To undo this, run `restore {restore.undo_backup} -at=end -over-living`.")

@@ -8,7 +8,7 @@ from attrs import evolve, frozen
 from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
 from etcdmesos.adapters.http.intake import Intake
-from etcdmesos.adapters.processes.programs import etcd_version, supports_bump_revision
+from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.adapters.stores.kept_programs import archive_programs
 from etcdmesos.cluster.state.settings import Artifacts, Restorer
 from etcdmesos.config.addresses import Addresses
@@ -91,7 +91,6 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
             name=programs.restorer_name,
             uri=server.uri(RESTORER + suffix, host),
             sha256=server.sha256(RESTORER + suffix),
-            bumps=supports_bump_revision(programs.restorer),
         )
     return Artifacts(
         executor_uri=server.uri(EXECUTOR + suffix, host),

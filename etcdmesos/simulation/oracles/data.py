@@ -62,14 +62,8 @@ def intact_majorities_are_kept(ledger: Ledger, fact: ClusterBegan) -> Iterator[s
 
 @oracle(Invariant.NEWEST_COPY, WriteAcknowledged)
 def revisions_never_go_back(ledger: Ledger, fact: WriteAcknowledged) -> Iterator[str]:
-    """Check that no revision is issued twice, and that a new cluster starts above earlier ones.
-
-    This applies only if the restore tool can raise revisions.
-    """
-    restorer = ledger.settings.artifacts.restorer
+    """Check that no revision is issued twice, and that a new cluster starts above earlier ones."""
     data = ledger.data
-    if restorer is None or not restorer.bumps:
-        return
     duplicate = data.write_by_revision.get(fact.revision)
     if duplicate is not None:
         yield f"revision {fact.revision} was issued twice: for {duplicate.key} and for {fact.key}"

@@ -8,8 +8,7 @@ from etcdmesos.cluster.leftovers import export
 from etcdmesos.cluster.state.commands import AbandonBackup, Command, PrepareUpload, SendMessage
 from etcdmesos.cluster.state.events import BackupChecked, RestoreAsked
 from etcdmesos.cluster.state.record import Member, Record
-from etcdmesos.cluster.state.reseed import CompletedReseed
-from etcdmesos.cluster.state.restore import CompletedRestore, Restore, RestoreStage
+from etcdmesos.cluster.state.restore import Restore, RestoreStage
 from etcdmesos.protocol import orders
 from etcdmesos.simulation.facts import CommandSent, DataRestored, SnapshotBuilt, Stepped
 
@@ -188,11 +187,5 @@ def decode_backup_command(command: Command) -> orders.Backup | None:
 
 
 def _min_backup_revision(record: Record | None) -> int:
-    """Return the revision that a new backup must have, or 0 if a recovery has reset revisions."""
-    if record is None:
-        return 0
-    recoveries: tuple[CompletedReseed | CompletedRestore, ...] = (*record.reseeds, *record.restores)
-    revisions_reset = any(
-        recovery.generation == record.generation and not recovery.bump for recovery in recoveries
-    )
-    return 0 if revisions_reset else record.highest_revision
+    """Return the revision that a new backup must have."""
+    return 0 if record is None else record.highest_revision

@@ -441,9 +441,74 @@ def test_a_reseeded_cluster_rejects_auth_tokens_from_earlier_clusters(
         assert etcdctl(version, url, "get", "last", user="root:secret") == "last\n4\n"
 
 
+BUMP = 1_000_000_000
+
+
+@pytest.mark.parametrize("history", ["empty", "one key", "many pages", "compacted at a delete"])
+def test_a_seed_continues_above_every_earlier_revision(
+    version: str, history: str, reseed: Reseed, posted: Posted, tmp_path: Path
+) -> None:
+    """Each etcd uses its own tool, and that of 3.4.23 has no --bump-revision.
+
+    The raised revision survives a restart before any write, and reaches a member that joins later.
+    """
+    with etcd_cluster(version, 1, tmp_path) as old, serve_tool(restore_tool_path(version)) as tool:
+        [member] = old.members
+        url = member.client_url
+        keys = {"empty": 0, "one key": 1}.get(history, 300)
+        for n in range(keys):
+            put_key(url, f"key-{n}")
+        revision = 1 + keys
+        if history == "compacted at a delete":
+            etcdctl(version, url, "del", "key-0")
+            keys, revision = keys - 1, revision + 1
+            etcdctl(version, url, "compact", "--physical", str(revision))
+        member.kill()
+        reseed.submit(RUN_COPY)
+        restore = restore_seed_command(posted.next(ev.SnapshotSaved), tool, member)
+        with durable_writes(tmp_path, scratch=["*.log", "tools/*"]):
+            reseed.submit(evolve(restore, bump_revision=BUMP))
+            posted.next(ev.SeedRestored)
+        for _ in range(2):
+            member.kill()
+            member.start(f"m0={member.peer_url}")
+            until(member.leader, "the seed serves")
+            assert Gateway(url, REQUEST_TIMEOUT).status().revision == revision + BUMP
+        learner = old.add_learner()
+        put_key(url, "after")
+        until(lambda: learner.status().revision == revision + BUMP + 1, "the learner has the write")
+        for each in (url, learner.client_url):
+            assert f'"count":{keys + 1}' in etcdctl(
+                version, each, "get", "", "--prefix", "--consistency=s", "-w=json"
+            )
+            with pytest.raises(pytest.fail.Exception, match="revision has been compacted"):
+                etcdctl(version, each, "get", "key-1", f"--rev={revision + 1}", "--consistency=s")
+
+
+STOPS_BEFORE_THE_BUMP = """#!/bin/sh
+{tool} "$@" && [ "$1" != snapshot ]
+"""
+
+
+def test_an_interrupted_restore_leaves_no_data_on_which_etcd_could_start(
+    version: str, only_member: EtcdProcess, reseed: Reseed, posted: Posted, tmp_path: Path
+) -> None:
+    """The tool has finished, but its result would hand out the old revisions again."""
+    script = tmp_path / "etcdutl"
+    script.write_text(STOPS_BEFORE_THE_BUMP.format(tool=restore_tool_path(version)))
+    script.chmod(0o755)
+    only_member.kill()
+    reseed.submit(RUN_COPY)
+    with serve_tool(script) as tool:
+        reseed.submit(restore_seed_command(posted.next(ev.SnapshotSaved), tool, only_member))
+        failure = posted.next(ev.CommandFailed)
+    assert list((tmp_path / DATA_DIRECTORY).rglob("*.wal")), failure.reason
+    assert not (tmp_path / DATA_DIRECTORY / "member").exists()
+
+
 DAMAGES_ITS_FIRST_RESULT = """#!/bin/sh
 {tool} "$@" || exit
-[ -e damaged ] || echo unknown format | tee damaged {data}/member/snap/*.snap
+[ -e damaged ] || echo unknown format | tee damaged {data}/*/member/snap/*.snap
 """
 
 

@@ -140,10 +140,3 @@ class Version:
         if self.minor == (3, 4):
             return self.numbers >= (3, 4, 44)
         return self.numbers >= (3, 5, 28)
-
-    @property
-    def bumps_revisions(self) -> bool:
-        """Return whether `snapshot restore` has `--bump-revision`."""
-        if self.minor == (3, 4):
-            return self.numbers >= (3, 4, 27)
-        return self.numbers >= (3, 5, 10)

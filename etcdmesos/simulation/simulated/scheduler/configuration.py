@@ -129,6 +129,5 @@ def _artifacts(version: Version) -> Artifacts:
             name="etcdctl" if version.minor == (3, 4) else "etcdutl",
             uri="http://scheduler/restorer",
             sha256="11" * 32,
-            bumps=version.bumps_revisions,
         ),
     )

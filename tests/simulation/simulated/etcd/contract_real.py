@@ -13,6 +13,7 @@ from typing import Any
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError, ListedMember, MemberList
 from etcdmesos.adapters.etcd.grpc_gateway import GrpcGateway
 from etcdmesos.adapters.etcd.progress import prove_progress
+from etcdmesos.adapters.etcd_files.rewrite import raise_revision
 from etcdmesos.etcd.members import MemberHealth
 from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEARTBEAT, TOKEN
 from tests.support.real_etcd import EtcdProcess, binary, enable_users, etcdctl
@@ -182,8 +183,9 @@ class RealEtcdCluster:
             f"--initial-advertise-peer-urls={process.peer_url}",
             f"--initial-cluster-token={token}",
             f"--data-dir={process.folder / 'data'}",
-            *((f"--bump-revision={bump}", "--mark-compacted") if bump else ()),
         )
+        if bump:
+            raise_revision(process.folder / "data/member/snap/db", bump)
 
     def copy_data(self, number: int, to: int) -> None:
         shutil.copytree(self._process(number).folder / "data", self._process(to).folder / "data")

@@ -7,7 +7,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, ListedMember, MemberList
 from etcdmesos.etcd.members import MemberHealth
-from etcdmesos.simulation.simulated.etcd import DataDirectory, Snapshot, Timing, Version, restore
+from etcdmesos.simulation.simulated.etcd import DataDirectory, Snapshot, Timing, restore
 from tests.simulation.simulated.etcd.contract import CALL_TIMEOUT, ELECTION, HEARTBEAT, TOKEN
 from tests.simulation.simulated.etcd.simulated import World
 
@@ -124,7 +124,6 @@ class SimulatedEtcdCluster:
             self.world.hosts.add(name)
         directory = restore(
             snapshot,
-            version=Version(self.version),
             name=f"m{number}",
             initial_cluster=f"m{number}={self.peer_url(number)}",
             token=token,

@@ -6,7 +6,6 @@ a new fact about etcd here before you change the simulation.
 
 from etcdmesos.adapters.etcd.gateway import GatewayError, ListedMember, Outcome
 from etcdmesos.etcd.members import Alarm
-from etcdmesos.simulation.simulated.etcd import Version
 from tests.simulation.simulated.etcd.contract import (
     Cluster,
     bootstrap,
@@ -117,8 +116,8 @@ def test_restoring_a_snapshot_with_a_new_cluster_token_creates_a_separate_cluste
 def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluster) -> None:
     """Member 8, which never existed, restores a snapshot.
 
-    Revisions continue above all earlier ones, if this version's tool can raise them.  `put` and
-    `get` return the key's revision, or 0 if it is missing.
+    Revisions continue above all earlier ones.  `put` and `get` return the key's revision, or 0 if
+    it is missing.
     """
     bootstrap(cluster, 3)
     assert cluster.put(0, "a") == 2
@@ -130,7 +129,7 @@ def test_a_snapshot_can_be_restored_under_a_new_name_and_address(cluster: Cluste
     assert cluster.put(0, "missing") == 4
     for number in range(3):
         cluster.kill(number)
-    bump = 1000 if Version(cluster.version).bumps_revisions else 0
+    bump = 1000
     cluster.restore(snapshot, 8, "generation-2", bump=bump)
     cluster.start(8, [8])
     until(cluster, lambda: serves(cluster, 8))

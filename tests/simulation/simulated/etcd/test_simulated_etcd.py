@@ -15,9 +15,7 @@ from etcdmesos.simulation.invariants import ImpossibleWorld
 from etcdmesos.simulation.simulated.etcd import (
     DataDirectory,
     EtcdOptions,
-    OfflineFailure,
     Snapshot,
-    Version,
     restore,
 )
 from etcdmesos.simulation.simulated.etcd.bulk_data import BulkData
@@ -272,27 +270,8 @@ def test_a_damaged_directory_cannot_be_started() -> None:
     assert restarted.status == 1
 
 
-def restore_snapshot(snapshot: Snapshot, version: str = "3.5.30", **options: Any) -> DataDirectory:
-    return restore(
-        snapshot,
-        version=Version(version),
-        name="m5",
-        initial_cluster="m5=http://h5:2380",
-        token="g2",
-        **options,
-    )
-
-
-def test_a_restore_bumps_revisions_only_if_the_version_supports_it() -> None:
-    """The default version here is 3.5.30.  The tool of 3.4.23 does not know the flag."""
-    world = World()
-    world.bootstrap(1)
-    snapshot = world.call_and_wait(world.client.snapshot, url(0))
-    assert (
-        restore_snapshot(snapshot, bump_revision=1000).state().revision == snapshot.revision + 1000
-    )
-    with pytest.raises(OfflineFailure, match="unknown flag"):
-        restore_snapshot(snapshot, "3.4.23", bump_revision=1000)
+def restore_snapshot(snapshot: Snapshot) -> DataDirectory:
+    return restore(snapshot, name="m5", initial_cluster="m5=http://h5:2380", token="g2")
 
 
 def test_a_member_that_joins_by_raft_snapshot_often_serves_clients_only_after_a_delay() -> None:
