@@ -28,11 +28,14 @@ _GROUPS: dict[str, list[str | f.Flag]] = {
 }
 """Each name also stands for the settings that are declared after it."""
 FLAGS = (*f.arrange(_DECLARED, _GROUPS), *GLOG)
+_ETCD_IS_UNUSED = "-etcd-bin has no effect: the default front, tcp, runs no etcd; see -front"
 
 
 def warnings(config: ProxyConfig, values: FlagValues) -> list[str]:
     """Return warnings about flags that have no effect, look mistaken, or expose a password."""
+    etcd_is_unused = config.etcd_bin and "front" not in values.settings
     return [
+        *([_ETCD_IS_UNUSED] if etcd_is_unused else []),
         *no_effect_warnings(FLAGS, values, os.environ),
         *value_warnings.about_values(FLAGS, values),
         *value_warnings.about_file(values),

@@ -44,7 +44,7 @@ def _advice(service: Service, changes: Mapping[Path, Change]) -> Iterator[Line]:
     if service.daemon == "proxy" and not service.socket_address:
         yield Line(
             "A restart of the proxy refuses connections.  For a socket unit, proxy.yaml needs "
-            "front: tcp, and an IP address or a known host name in listen-client-urls."
+            "the tcp front, and an IP address or a known host name in listen-client-urls."
         )
     unit, socket = changes[service.unit_path], changes.get(service.socket_path, "unchanged")
     if unit == socket == "unchanged":

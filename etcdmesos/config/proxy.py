@@ -39,11 +39,8 @@ class ProxyConfig(MasterConfig):
     listen_metrics_urls: str = f.setting(f.address, "",
         "address for /metrics and /healthz, such as http://0.0.0.0:9379; if it is in use, the "
         "proxy runs without them", unset="no port is opened")
-    front: Literal["", "tcp", "grpc-proxy", "gateway", "v2-proxy"] = f.setting(f.text, "",
-        "what clients connect to: tcp (recommended) passes bytes through, and the others run one "
-        "of etcd's proxies",
-        unset="tcp without an etcd binary; otherwise grpc-proxy, or gateway if etcd uses "
-        "authentication without TLS")
+    front: Literal["tcp", "grpc-proxy", "gateway", "v2-proxy"] = f.setting(f.text, "tcp",
+        "what clients connect to: tcp passes bytes through; the others run one of etcd's proxies")
     max_connections: int = f.setting(f.whole_number, 4096,
         "the tcp front refuses connections beyond this number", limit=f.at_least(1))
     connect_timeout: float = f.setting(f.duration, 10.0,
@@ -83,9 +80,9 @@ class ProxyConfig(MasterConfig):
         return listen_address("listen-metrics-urls", urls) if urls else None
 
     @property
-    def front_kind(self) -> FrontKind | None:
-        """The kind of server for clients that -front selects, or None if the proxy chooses."""
-        return FrontKind(self.front) if self.front else None
+    def front_kind(self) -> FrontKind:
+        """The kind of server for clients that -front selects."""
+        return FrontKind(self.front)
 
 
 def listen_address(flag: str, urls: str) -> tuple[str, int]:
@@ -158,10 +155,7 @@ def find_etcd(config: ProxyConfig) -> Path | None:
     try:
         return programs.find_binary("etcd-bin", config.etcd_bin, "etcd", program_folder).absolute()
     except BadUsage as error:
-        # Fall back on TCP forwarding only if no flag has asked for etcd.
-        if config.front or config.etcd_bin:
-            raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
-        return None
+        raise BadUsage(f"{error}; -front=tcp needs no etcd") from None
 
 
 def files_read_once(config: ProxyConfig) -> tuple[str, ...]:

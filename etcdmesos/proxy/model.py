@@ -46,8 +46,6 @@ class Front:
     """The host:port at which clients reach the front."""
     options: tuple[str, ...] = ()
     """Extra options for grpc-proxy, which enable TLS and the detection of vanished members."""
-    kind_with_auth: FrontKind | None = None
-    """The kind of front to use instead if etcd's authentication is enabled."""
 
     def kind_for(self, cluster: Cluster) -> FrontKind:
         """Return the kind of server to run for `cluster`.  It may not be the configured kind."""
@@ -56,8 +54,6 @@ class Front:
             # The v2 proxy always uses the addresses that the members advertise.  A loopback address
             # would make it connect to this machine, or even to itself.
             return FrontKind.GATEWAY
-        if cluster.has_users and self.kind_with_auth is not None:
-            return self.kind_with_auth
         return self.kind
 
     def arguments(self, cluster: Cluster, *, by_scheme: bool = False) -> tuple[str, ...]:

@@ -37,7 +37,7 @@ LOCK_PAUSES = 5
 class Clients:
     """The clients of a run.
 
-    Half connect to members, and the others to the tcp or default front.
+    Half connect to members, and the others to the tcp front or one of etcd's proxies.
     """
 
     cluster: ChaosCluster
@@ -146,14 +146,16 @@ class Clients:
 def running_clients(cluster: ChaosCluster, seed: str, pause: float) -> Iterator[Clients]:
     """Run two proxies and all clients.  The clients stop at the end of the block at the latest."""
     flags = ("-cluster-name=mycluster", *cluster.proxy_tls_flags)
+    # grpc-proxy would merge the watches of different users, but the gateway lacks TLS.
+    front = "-front=gateway" if cluster.kind.users and not cluster.kind.tls else "-front=grpc-proxy"
     with (
-        running_proxy(cluster.stand.master, cluster.kind.version, *flags) as default,
-        running_proxy(cluster.stand.master, cluster.kind.version, *flags, "-front=tcp") as tcp,
+        running_proxy(cluster.stand.master, cluster.kind.version, *flags, front) as of_etcd,
+        running_proxy(cluster.stand.master, cluster.kind.version, *flags) as tcp,
         ExitStack() as stack,
     ):
         routes = (
             cluster.access,
-            evolve(cluster.access, urls=lambda: [default.url], tls_identity=None),
+            evolve(cluster.access, urls=lambda: [of_etcd.url], tls_identity=None),
             cluster.access,
             evolve(cluster.access, urls=lambda: [tcp.url], tls_identity=None),
         )

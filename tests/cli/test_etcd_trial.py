@@ -194,4 +194,4 @@ def test_a_request_limit_above_that_of_grpc_proxy_gets_a_warning() -> None:
     """`etcd grpc-proxy` has gRPC's default limit of 4 MiB, and no option to raise it."""
     assert not etcd_trial.warnings(["--max-request-bytes=4194304"])
     (line,) = etcd_trial.warnings(["--max-request-bytes=4194305"])
-    assert "-front=gateway" in line
+    assert "default front, tcp" in line

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from etcdmesos.cli import flags, proxy
-from etcdmesos.config.proxy import ProxyConfig, memory_folder, warnings
+from etcdmesos.config.proxy import ProxyConfig, find_etcd, memory_folder, warnings
 from etcdmesos.daemons.proxy import Proxy, fronts
 from etcdmesos.errors import BadUsage, Unavailable
 from etcdmesos.flags import to_config
@@ -33,8 +33,27 @@ def test_by_default_the_proxy_serves_the_default_cluster_on_localhost() -> None:
     assert config == ProxyConfig(master="m:5050")
     assert config.framework == "etcd-default"
     assert config.listen == ("127.0.0.1", 2379)
-    assert config.front_kind is None  # chosen later, depending on whether etcd has users
+    assert config.front_kind is FrontKind.TCP
     assert config.admin_urls == ()
+
+
+def test_an_etcd_binary_selects_no_other_front(tmp_path: Path) -> None:
+    """The original's -etcd-bin is accepted.  Debian's units also give it to a named tcp front."""
+    etcd_bin = f"-etcd-bin={write_fake_etcd(tmp_path, '3.5.30')}"
+    assert find_etcd(parse(etcd_bin)) is None
+
+    def flag_warnings(*arguments: str) -> list[str]:
+        values = flags.parse(proxy.PROGRAM, "", proxy.FLAGS, ["-master=m:5050", *arguments], {})
+        return proxy.warnings(to_config(ProxyConfig, values), values)
+
+    [warning] = flag_warnings(etcd_bin)
+    assert warning.startswith("-etcd-bin has no effect")
+    assert flag_warnings(etcd_bin, "-front=tcp") == flag_warnings(etcd_bin, "-front=gateway") == []
+
+
+def test_grpc_proxy_refuses_a_ca_without_a_certificate() -> None:
+    with pytest.raises(BadUsage, match="must be set together"):
+        parse("-front=grpc-proxy", "-ca-cert-file=ca.crt")
 
 
 def test_the_cluster_is_remembered_in_the_first_folder_that_is_set() -> None:
@@ -76,7 +95,7 @@ def test_flags_and_variables_reach_the_config() -> None:
         ("-listen-client-urls=http://h:x", "must be http://host:port"),
         ("-listen-client-urls=http://a:1,http://b:1", "only one address is allowed"),
         ("-admin-urls=ftp://h:1", "-admin-urls: not an admin URL"),
-        ("-ca-cert-file=ca.crt", "must be set together"),
+        ("-cert-file=proxy.crt", "must be set together"),
         ("-zk-session-timeout-seconds=0", "-zk-session-timeout-seconds"),
         ("-mesos-authentication-secret-file=/nonexistent", "-mesos-authentication-principal"),
     ],

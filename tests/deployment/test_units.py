@@ -104,8 +104,8 @@ def test_the_socket_unit_follows_the_config_and_units_prints_the_commands(tmp_pa
     service, socket = unit(tmp_path, "proxy"), socket_unit(tmp_path)
     reload, restart = "daemon-reload", f"restart {service.name}"
     stop, link = f"stop {socket.name}", f"link {socket}"
-    assert commands_after("") == [reload, f"enable {service}", restart]
-    assert commands_after("front: tcp") == [reload, link, restart]
+    assert commands_after("front: gateway") == [reload, f"enable {service}", restart]
+    assert commands_after("") == [reload, link, restart]
     assert commands_after("front: tcp") == []
     for host in ("localhost", "0.0.0.0", "[::]", "[::1]"):
         settings = f"front: tcp\nlisten-client-urls: http://{host}:2479"

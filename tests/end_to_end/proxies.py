@@ -22,10 +22,11 @@ class Proxy:
         self.address = f"127.0.0.1:{free_port()}"
         self.url = f"http://{self.address}"
         self._etcdctl = str(binary(version, "etcdctl"))
+        runs_etcd = any(flag.startswith("-front=") and flag != "-front=tcp" for flag in flags)
         self.daemon = Daemon(
             str(executables / "etcd-mesos-proxy"),
             f"-master={master}",
-            *(() if "-front=tcp" in flags else (f"-etcd-bin={binary(version)}",)),
+            *((f"-etcd-bin={binary(version)}",) if runs_etcd else ()),
             f"-listen-client-urls={self.url}",
             *flags,
         )

@@ -176,8 +176,8 @@ def test_clients_find_their_keys_through_the_proxy_after_a_reseed(tmp_path: Path
     """
     with (
         local_cluster(tmp_path, "-agents=3", FAST_PROBES) as cluster,
-        running_proxy(cluster.stand.master, VERSION) as proxy,
-        running_proxy(cluster.stand.master, VERSION, "-front=tcp") as tcp_proxy,
+        running_proxy(cluster.stand.master, VERSION, "-front=grpc-proxy") as proxy,
+        running_proxy(cluster.stand.master, VERSION) as tcp_proxy,
     ):
         admin = cluster.scheduler.admin
         proxy.put("key", "kept")
@@ -222,6 +222,7 @@ def test_the_proxy_switches_to_a_reseeded_cluster_once_the_scheduler_reports_its
             fake_master.address,
             version,
             "-cluster-name=c",
+            "-front=grpc-proxy",
             f"-admin-urls=http://{fake_scheduler.address}",
             f"-data-dir={tmp_path}/proxy",
         ) as proxy:

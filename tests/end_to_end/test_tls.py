@@ -90,7 +90,8 @@ def test_applications_reach_a_tls_cluster_directly_and_through_the_proxy(cluster
         assert next(events).value == b"kept"
     with pytest.raises(discovery.NotFound, match="certificate"):
         discovery.discover(cluster.stand.master, wait_seconds=0)
-    with running_proxy(cluster.stand.master, VERSION, *cluster.tls.client_flags) as proxy:
+    flags = ("-front=grpc-proxy", *cluster.tls.client_flags)
+    with running_proxy(cluster.stand.master, VERSION, *flags) as proxy:
         until(
             lambda: "kept" in proxy.etcdctl(AS_ROOT, "get", "key").stdout,
             "the proxy serves the key",

@@ -79,8 +79,8 @@ def test_enabling_and_disabling_tls_under_load_loses_no_write(tmp_path, disable_
         with writing(cluster, cluster.identity):
             run_to_completion(cluster, "rollout", "start")
             assert {member["version"] for member in cluster.members().values()} == {VERSION}
-            with running_proxy(stand.master, VERSION, *flags) as default_proxy:
-                _assert_proxy_serves(cluster, default_proxy)
+            with running_proxy(stand.master, VERSION, "-front=grpc-proxy", *flags) as grpc_proxy:
+                _assert_proxy_serves(cluster, grpc_proxy)
             run_to_completion(cluster, "resize", "5")
             run_to_completion(cluster, "backup", "now")
             run_to_completion(cluster, "resize", "3")

@@ -65,27 +65,9 @@ def test_a_proxy_process_with_auto_sync_is_restarted_if_all_members_change_at_on
     assert sent_signals(serving_driver(SYNCING_FRONT).find_cluster(4, 5, 6)) == [signal.SIGTERM]
 
 
-def test_the_gateway_replaces_grpc_proxy_when_authentication_is_enabled() -> None:
-    """grpc-proxy would merge the watches of different users.
-
-    Once authentication is off, it returns at the next restart.  `find_cluster` reports the given
-    members, without authentication.
-    """
-    driver = serving_driver(evolve(SYNCING_FRONT, kind_with_auth=FrontKind.GATEWAY))
-    with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
-    assert sent_signals(driver.send_event(with_users)) == [signal.SIGTERM]
-    [start] = start_commands(driver.send_event(front_exited(1, -15)))  # run 1 exits on SIGTERM
-    assert start.arguments[0] == "gateway"
-    assert sent_signals(driver.find_cluster(1, 2, 3)) == []
-    assert sent_signals(driver.find_cluster(1, 2, 3, 4)) == [signal.SIGTERM]
-    [start] = start_commands(driver.send_event(front_exited(2, -15)))
-    assert start.arguments[0] == "grpc-proxy"
-
-
 def test_an_explicit_grpc_proxy_logs_a_warning_when_auth_is_enabled(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """`SYNCING_FRONT` is a grpc-proxy without a `kind_with_auth`, so no gateway replaces it."""
     before = evolve(serving_driver(SYNCING_FRONT).model, phase="serving")
     with_users = w.ClusterFound(cluster=evolve(cluster(1, 2, 3), has_users=True))
     log_step(with_users, before, CONTROLLER.step(before, with_users, 1.0))

@@ -52,19 +52,16 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.real
 
 ETCD_FRONTS = [kind for kind in FrontKind if kind is not FrontKind.TCP]
-MakeFront = Callable[[str, FrontKind | None], tuple[Front, FrontProcess, Posted]]
+MakeFront = Callable[[str, FrontKind], tuple[Front, FrontProcess, Posted]]
 
 
 @pytest.fixture
 def make_front(tmp_path: Path) -> Iterator[MakeFront]:
     processes: list[FrontProcess] = []
 
-    def make(version: str, kind: FrontKind | None) -> tuple[Front, FrontProcess, Posted]:
-        """Create a front of `kind`.  None means that -front is not set."""
+    def make(version: str, kind: FrontKind) -> tuple[Front, FrontProcess, Posted]:
         address = f"127.0.0.1:{free_port()}"
-        config = ProxyConfig(
-            master="127.0.0.1:1", front=kind.value if kind else "", listen_client_urls=address
-        )
+        config = ProxyConfig(master="127.0.0.1:1", front=kind.value, listen_client_urls=address)
         etcd = binary(version)
         front = fronts.front_settings(config, etcd)
         posted = Posted()
@@ -310,17 +307,14 @@ def test_a_watch_survives_a_frozen_member(tmp_path: Path, make_front: MakeFront)
             watcher.wait()
 
 
-def test_authenticated_watches_keep_working_after_the_first_token_expires(
+def test_the_gateway_keeps_watches_working_after_the_first_token_expires(
     tmp_path: Path, make_front: MakeFront
 ) -> None:
-    """grpc-proxy would merge the watches under the first one's token, which expires.
-
-    Without -front (None), the proxy therefore runs the gateway for a cluster with authentication.
-    """
+    """grpc-proxy would merge the watches under the first one's token, which expires."""
     version, root = VERSIONS[-1], "--user=root:secret"
     with etcd_cluster(version, 1, tmp_path / "etcd", "--auth-token-ttl=1") as etcd:
         enable_users(version, etcd.members[0].client_url, "root:secret")
-        front, process, posted = make_front(version, None)
+        front, process, posted = make_front(version, FrontKind.GATEWAY)
         process.submit(StartFront(run=1, arguments=front.arguments(read_cluster(etcd))))
         posted.next(FrontStarted)
         until(lambda: etcdctl(version, front.listen, root, "get", "key"), "the front serves")

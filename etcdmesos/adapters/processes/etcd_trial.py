@@ -313,7 +313,7 @@ def warnings(options: Sequence[str]) -> list[str]:
         return []
     line = (
         f"etcd-mesos-proxy with -front=grpc-proxy refuses requests of more than "
-        f"{GRPC_PROXY_MAX_REQUEST_BYTES} bytes: start it with -front=gateway"
+        f"{GRPC_PROXY_MAX_REQUEST_BYTES} bytes: use its default front, tcp"
     )
     return [line]
 

@@ -35,7 +35,7 @@ def front_settings(config: ProxyConfig, etcd: Path | None) -> Front:
     listen = _address(config)
     if etcd is None:
         return Front(kind=FrontKind.TCP, syncs_members=False, listen=listen, advertise=listen)
-    kind, tls = config.front_kind or FrontKind.GRPC_PROXY, _tls_options(config)
+    kind, tls = config.front_kind, _tls_options(config)
     version = programs.etcd_version(etcd)
     if kind is FrontKind.V2_PROXY and version >= V2_PROXY_UNTIL:
         raise BadUsage(f"-front={kind.value}: not available in etcd 3.6 and newer; use gateway")
@@ -47,8 +47,6 @@ def front_settings(config: ProxyConfig, etcd: Path | None) -> Front:
         listen=listen,
         advertise=_address(config, wildcard_as=socket.gethostname()),
         options=(*tls, *(option for option in KEEPALIVE if option.partition("=")[0] in help_text)),
-        # grpc-proxy would merge different users' watches, so use the gateway where possible.
-        kind_with_auth=None if config.front or tls else FrontKind.GATEWAY,
     )
 
 
