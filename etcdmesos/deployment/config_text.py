@@ -53,7 +53,7 @@ SCHEDULER: Sections = {
 }
 PROXY: Sections = {
     "The cluster.": ("cluster-", "framework-", "master", "mesos-", "zk-"),
-    "Applications connect here, without TLS.": ("front", "listen-client-"),
+    "Applications connect here, without TLS.": ("listen-client-",),
     "/metrics and /healthz.  Each proxy on a machine needs its own port.": ("listen-metrics-",),
     "TLS to the members.  Renew the certificate with etcd-mesos-ctl client-cert.": (
         ("ca-", "cert-", "key-")

@@ -166,7 +166,6 @@ def _proxy_settings(planned: Plan, user_flags: FlagTexts) -> FlagTexts:
     ]
     return {
         **{flag: planned.settings[flag] for flag in ("cluster-name", "ca-cert-file", *shared)},
-        "front": "tcp",
         "listen-client-urls": str(fields_dict(ProxyConfig)["listen_client_urls"].default),
         "listen-metrics-urls": "http://0.0.0.0:9379",
         "cert-file": "proxy.crt",

@@ -134,7 +134,7 @@ def _socket_address(settings: FlagTexts) -> str:
 
     Only the tcp front can use systemd's socket, and systemd does not resolve host names.
     """
-    if settings.get("front") != "tcp":
+    if settings.get("front", "tcp") != "tcp":
         return ""
     host, port = listen_address("listen-client-urls", str(settings["listen-client-urls"]))
     ip = listen_ip_address(host)
