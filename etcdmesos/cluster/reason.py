@@ -586,6 +586,10 @@ class Code(enum.Enum):
         "no member can be launched: etcd {given} (-etcd-bin) is too old for a cluster of version "
         "{version}; start the scheduler with etcd {version}"
     )
+    ETCD_LOSES_WRITES = (
+        "etcd {given} can lose acknowledged writes, so no cluster starts on it or moves to it; "
+        "start the scheduler with etcd 3.5.3 or newer (-etcd-bin)"
+    )
     ETCD_TOO_NEW = (
         "no member can be launched: etcd {given} (-etcd-bin) is too new to join {member}, which "
         "runs {runs}; start the scheduler with etcd {version} first"
