@@ -12,6 +12,7 @@ from etcdmesos.config.master import zookeeper_url
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, failover_timeout
 from etcdmesos.config.secrets import permission_warnings
 from etcdmesos.etcd.options import PING_SECONDS
+from etcdmesos.etcd.versions import loses_writes
 from etcdmesos.flags import flags_of, missing_prerequisites
 
 
@@ -112,7 +113,7 @@ def _record_warnings(config: SchedulerConfig) -> Iterator[str]:
 def warnings_about_etcd(version: tuple[int, ...], config: SchedulerConfig) -> list[str]:
     """Return the known bugs of this etcd release that would affect the cluster."""
     lines = []
-    if (3, 5) <= version < (3, 5, 3):
+    if loses_writes(version):
         lines.append(
             "this etcd can lose acknowledged writes: use 3.5.3 or newer (etcd issue 13766)"
         )

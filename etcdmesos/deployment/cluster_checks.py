@@ -70,7 +70,7 @@ def check_members(model: Model, user: EtcdUser | None, identity: IdentityProvide
         if refusal:
             raise Problem(refusal, "set -etcd-credentials-file to a user with the root role")
     if blocker := launch_blocker(evolve(model, member_views=views)):
-        if blocker.code in (Code.ETCD_TOO_OLD, Code.ETCD_TOO_NEW):
+        if blocker.code in (Code.ETCD_TOO_OLD, Code.ETCD_TOO_NEW, Code.ETCD_LOSES_WRITES):
             raise Problem(str(blocker))
         log.warning(blocker)
     return f"members that accept this scheduler: {len(views)}"

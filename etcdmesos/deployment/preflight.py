@@ -4,7 +4,7 @@ No check subscribes to Mesos, joins the election or saves the record, so a clust
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -38,6 +38,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     unknown_owner_blocker,
 )
 from etcdmesos.cluster.queries.protections import weaker_protections_warning
+from etcdmesos.cluster.queries.versions import unsafe_etcd_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.cluster_config import etcd_options
 from etcdmesos.cluster.state.model import Model
@@ -60,7 +61,7 @@ from etcdmesos.config.scheduler_warnings import ignored_setting_warnings, warnin
 from etcdmesos.config.target import target_access
 from etcdmesos.deployment import cluster_checks, machine_checks, systemd
 from etcdmesos.deployment.results import Check, Outcome, Problem, Result, run_checks
-from etcdmesos.errors import BadUsage, RecordUnreadable, StoreForbidden
+from etcdmesos.errors import BadUsage, EtcdMesosError, RecordUnreadable, StoreForbidden
 from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import collect_warnings, get_logger
 from etcdmesos.mesos.master_state import MasterState
@@ -369,6 +370,10 @@ class _Preflight:
             return "this scheduler would rebuild the record"
         if blocker := name_conflict_blocker(model):
             raise Problem(str(blocker))
+        with suppress(EtcdMesosError):  # the check of the programs reports that
+            model = self._with_etcd_version(model)
+        if blocker := unsafe_etcd_blocker(model):
+            raise Problem(str(blocker), "install a newer etcd")
         if config.adopt or config.restore_from:
             flag = "-adopt" if config.adopt else "-restore-from"
             return f"{config.cluster_name} would start from {flag}, which was not tested"
@@ -382,11 +387,14 @@ class _Preflight:
         return f"{config.cluster_name} is new, and would start empty"
 
     def _check_members(self) -> str:
-        settings = settings_without_files(self._config)
-        version = format_version(etcd_version(find_etcd(self._config.etcd_bin)))
-        settings = evolve(settings, artifacts=evolve(settings.artifacts, etcd_version=version))
+        model = self._with_etcd_version(self._model(settings_without_files(self._config)))
         user, identity = read_etcd_user(self._config), self._certificates.tls_identity
-        return cluster_checks.check_members(self._model(settings), user, identity)
+        return cluster_checks.check_members(model, user, identity)
+
+    def _with_etcd_version(self, model: Model) -> Model:
+        version = format_version(etcd_version(find_etcd(self._config.etcd_bin)))
+        artifacts = evolve(model.settings.artifacts, etcd_version=version)
+        return evolve(model, settings=evolve(model.settings, artifacts=artifacts))
 
     def _with_notes(self, model: Model, folder: Path) -> Model:
         """Add the notes on which earlier clusters have served or ended, without changing them."""

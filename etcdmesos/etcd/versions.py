@@ -36,6 +36,11 @@ def format_version(version: tuple[int, ...]) -> str:
     return ".".join(map(str, version))
 
 
+def loses_writes(version: tuple[int, ...] | None) -> bool:
+    """Return whether a crash of this etcd can lose acknowledged writes (etcd issue 13766)."""
+    return version is not None and (3, 5, 0) <= version <= (3, 5, 2)
+
+
 def has_linearizable_member_list(version: str) -> bool:
     """Return whether MemberList can wait for a quorum.  etcd 3.4 silently ignores that request."""
     return (parse_version(version) or OLDEST_SUPPORTED) >= (3, 5, 0)

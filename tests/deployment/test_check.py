@@ -260,6 +260,23 @@ def test_a_ca_with_ip_constraints_fails_the_check(config):
     assert "name constraints on IP addresses" in lines["certificates"]
 
 
+def test_an_etcd_that_can_lose_writes_fails_only_a_new_cluster(config, tmp_path, zookeeper):
+    etcd = tmp_path / "etcd"
+    etcd.write_text(
+        '#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.5.1" && exit\n'
+        f'exec {binary("3.5.30")} "$@"\n'
+    )
+    etcd.chmod(0o755)
+    flags = (config, f"-etcd-bin={etcd}", f"-etcdutl-bin={binary('3.5.30', 'etcdutl')}")
+    lines = check(*flags)
+    assert checks_with("FAILED", lines) == ["cluster"]
+    assert "3.5.1 can lose acknowledged writes" in lines["cluster"]
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(evolve(RECORD, served=True))
+    lines = check(*flags)
+    assert checks_with("FAILED", lines) == []
+    assert "can lose acknowledged writes" in lines["etcd"]
+
+
 def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zookeeper):
     """The config has -cluster-size=1, but the stored cluster has since grown to 3."""
     grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))

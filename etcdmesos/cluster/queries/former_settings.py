@@ -26,7 +26,7 @@ from etcdmesos.cluster.queries.launch_config import (
 )
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode
-from etcdmesos.cluster.queries.versions import version_blocker
+from etcdmesos.cluster.queries.versions import unsafe_update_blocker, version_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.record import Record, Rollout
@@ -87,7 +87,8 @@ def undo_blocker(model: Model) -> Reason | None:
             "(-artifact-dir): start the schedulers with the previous flags, then start a rollout"
         )
     former = _former_settings(model.record, flags, former_config, artifacts)
-    return launch_blocker(evolve(model, settings=former))
+    undone = evolve(model, settings=former)
+    return launch_blocker(undone) or unsafe_update_blocker(undone)
 
 
 def _downgrade_blocker(model: Model, former_config: Mapping[str, str]) -> Reason | None:

@@ -10,7 +10,7 @@ from etcdmesos.cluster.queries.mixed_versions import auth_enabled, mixing_blocke
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.etcd.versions import Version, format_version, parse_version
+from etcdmesos.etcd.versions import Version, format_version, loses_writes, parse_version
 
 MIN_UPGRADE_FROM: Mapping[tuple[int, int], Version] = {(3, 6): (3, 5, 32), (3, 7): (3, 6, 11)}
 """All members need this version before the minor version in the key can join.
@@ -36,6 +36,20 @@ def version_blocker(model: Model) -> Reason | None:
     )
 
 
+def unsafe_etcd_blocker(model: Model) -> Reason | None:
+    """Return a blocker for a new cluster if the configured etcd can lose writes, or None."""
+    given = model.settings.artifacts.etcd_version
+    unsafe = loses_writes(parse_version(given))
+    return Reason(Code.ETCD_LOSES_WRITES, given=given) if unsafe else None
+
+
+def unsafe_update_blocker(model: Model) -> Reason | None:
+    """Return a blocker if a rollout would change a member's etcd to one that can lose writes."""
+    configured = parse_version(model.settings.artifacts.etcd_version)
+    changes_etcd = any(version != configured for version in running_versions(model).values())
+    return unsafe_etcd_blocker(model) if changes_etcd else None
+
+
 def data_version_blocker(model: Model) -> Reason | None:
     """Return why the configured etcd cannot run on the data of dead or live members, or None."""
     versions = {member.name: parse_version(member.etcd_version) for member in model.record.members}
@@ -54,6 +68,10 @@ def _upgrade_blocker(model: Model, versions: Mapping[str, Version]) -> Reason | 
     configured = parse_version(configured_text)
     if configured is None or not versions:
         return None
+    # A cluster that has a member with an unsafe etcd, even a dead one, is still repaired with it.
+    recorded = (parse_version(member.etcd_version) for member in model.record.members)
+    if loses_writes(configured) and not any(map(loses_writes, (*versions.values(), *recorded))):
+        return unsafe_etcd_blocker(model)
     oldest, name = min((version, name) for name, version in versions.items())
     cluster = parse_version(model.membership.cluster_version) or oldest
     configured_minor = configured[:2]  # such as (3, 5)

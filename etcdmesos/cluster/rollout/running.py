@@ -34,6 +34,7 @@ from etcdmesos.cluster.queries.launch_config import (
     pending_options,
 )
 from etcdmesos.cluster.queries.quorum import voters
+from etcdmesos.cluster.queries.versions import unsafe_update_blocker
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, member_death_reason, refusal
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
@@ -69,7 +70,8 @@ def rollout_blocker(model: Model) -> Reason | None:
     """Return why no rollout can begin, or None."""
     if model.settings.rolling_update is RollingUpdate.OFF:
         return refusal("-rolling-update=off is set")
-    if (reason := launch_blocker(_with_rollout_settings(model))) is not None:
+    updated = _with_rollout_settings(model)
+    if (reason := launch_blocker(updated) or unsafe_update_blocker(updated)) is not None:
         return reason
     return None if outdated_voters(model) else Reason(Code.UP_TO_DATE)
 
@@ -327,6 +329,8 @@ def _reason_to_stop(model: Model) -> str:
     is_being_undone = rollout is not None and rollout.undone
     if is_being_undone:
         return str(undo_blocker(model) or "")
+    if unsafe := unsafe_update_blocker(model):
+        return str(unsafe)  # an earlier version has begun this rollout
     if model.add_attempts.failures >= MAX_FAILED_NEW_MEMBERS and model.add_attempts.last_failure:
         return join_reasons([model.add_attempts.last_failure[0]])
     for member in model.record.members:

@@ -33,6 +33,7 @@ from etcdmesos.cluster.queries.new_cluster import (
     new_cluster_blocker,
     origins_seen_in_mesos,
 )
+from etcdmesos.cluster.queries.versions import unsafe_etcd_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Context, Model
@@ -61,6 +62,8 @@ def may_bootstrap_empty(model: Model, now: float) -> Verdict:
         return Wait(empty_bootstrap_blocker(record))
     if (reason := earlier_backups_blocker(model) or earlier_cluster_blocker(model)) is not None:
         return Wait(reason)
+    if (reason := unsafe_etcd_blocker(model)) is not None:
+        return Wait(reason)
     return wait_for_backup_list(model, now) or Granted()
 
 
@@ -70,7 +73,8 @@ def may_use_origin_flag(model: Model, now: float) -> Verdict:
     Mesos must show no earlier cluster with this name.  The backups must show no earlier cluster
     that used the same flag.  Otherwise a forgotten flag would reset a cluster to its initial data.
     """
-    if (reason := new_cluster_blocker(model) or earlier_backups_blocker(model)) is not None:
+    reason = new_cluster_blocker(model) or earlier_backups_blocker(model)
+    if (reason := reason or unsafe_etcd_blocker(model)) is not None:
         return Wait(reason)
     return wait_for_backup_list(model, now) or Granted()
 
