@@ -11,6 +11,7 @@ from attrs import evolve, field, frozen
 from etcdmesos.adapters.admin_tokens import new_token
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.certificates.authority import new_authority
+from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.certificates.contents import CA_LIFETIME, CLOCK_SKEW_SECONDS
 from etcdmesos.config.master import master_hosts, zookeeper_url
 from etcdmesos.config.programs import find_etcd
@@ -18,7 +19,8 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import reject_private_key
 from etcdmesos.deployment.account import Account
 from etcdmesos.deployment.config_text import FlagTexts
-from etcdmesos.errors import BadUsage
+from etcdmesos.errors import BadUsage, EtcdMesosError
+from etcdmesos.etcd.versions import format_version, loses_writes
 
 _REQUIRED = {
     "master": "the Mesos master's host:port or zk://…/mesos",
@@ -78,6 +80,12 @@ def plan(
     `config` is the operator's flags, parsed after `with_defaults`.
     """
     _reject_passwords(config)
+    version = None
+    with suppress(EtcdMesosError):  # `check` reports that etcd does not run
+        version = etcd_version(find_etcd(config.etcd_bin))
+    if version and loses_writes(version):
+        problem = f"etcd {format_version(version)} can lose acknowledged writes"
+        raise BadUsage(f"{problem}: set -etcd-bin to etcd 3.5.3 or newer")
     settings = {"cluster-name": config.cluster_name, **with_defaults(user_flags)}
     authority = new_authority(now - CLOCK_SKEW_SECONDS, now + CA_LIFETIME)
     files = {

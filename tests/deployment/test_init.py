@@ -208,6 +208,15 @@ def test_an_invalid_flag_leaves_no_files_behind(tmp_path, monkeypatch, flag, err
     assert os.listdir() == ["short"]
 
 
+def test_an_etcd_that_can_lose_writes_is_refused(tmp_path):
+    etcd = tmp_path / "etcd"
+    etcd.write_text("#!/bin/sh\necho 'etcd Version: 3.5.2'\n")
+    etcd.chmod(0o755)
+    with pytest.raises(BadUsage, match=r"3\.5\.2 can lose acknowledged writes: set -etcd-bin"):
+        init(tmp_path / "shop", *INIT_FLAGS, f"-etcd-bin={etcd}")
+    assert os.listdir(tmp_path) == ["etcd"]
+
+
 def test_without_zookeeper_init_configures_a_local_state_file_and_says_so(tmp_path):
     output = init(tmp_path, *INIT_FLAGS, "-master=mesos1:5050")
     assert setup_from(tmp_path).config.zk_framework_persist == f"file://{tmp_path}/record"
