@@ -221,7 +221,8 @@ reasons:
     Start the listed machines and their agents, and the members restart with all writes.  The command in the message
     gives up the writes that only they have, so run it only [if they are gone](guide/runbooks.md#a-majority-is-lost)
   reseed_backoff, seed_failed: >-
-    Fix the cause that `etcd-mesos-ctl events` shows.  If the scheduler is waiting to retry, run `etcd-mesos-ctl reseed`
+    Fix the cause that `etcd-mesos-ctl events` shows.  If the scheduler is waiting to retry, run `etcd-mesos-ctl reseed`.
+    For `unknown flag: --bump-revision`, restart the scheduler with the `-etcdctl-bin` or `-etcdutl-bin` of a recent etcd 3.5
   restore_failed_before, lost_again: >-
     First find the cause with `etcd-mesos-ctl incidents latest`, or the next restore may end the same way
   no_backup: >-
