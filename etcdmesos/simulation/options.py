@@ -100,7 +100,9 @@ class Options(FaultPlan):
     ping_timeout: float = 15.0
     """The master's `--agent_ping_timeout`.  An agent is unreachable after five of them."""
     keeps_sandboxes: bool = False
-    """Whether agents keep the sandboxes of dead tasks, or delete them at once as on a full disk."""
+    """Whether a sandbox outlives its task.  Otherwise every exit also loses the member's data."""
+    collects_at_once: bool = False
+    """Whether agents delete a kept sandbox as soon as the task's end is acknowledged."""
     served_note: bool = True
     """Whether the note that the cluster has served outlasts the record, as in `-artifact-dir`."""
     one_volume_per_agent: bool = False

@@ -288,6 +288,7 @@ def draw_world(
         frameworks_hidden=Random(f"hidden {seed}").random() < HIDDEN_SHARE,  # noqa: S311
         tls=_draw_tls(seed, with_users=bool(auth_faults)),
         keeps_sandboxes=keeps_sandboxes,
+        collects_at_once=keeps_sandboxes and seed % 2 == 0,
         volume_size=volume_size,
         one_volume_per_agent=single_instance and volume_size == max(VOLUME_SIZES_MIB),
         outsiders=external_members,
