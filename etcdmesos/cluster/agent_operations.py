@@ -123,7 +123,7 @@ def handle_agents_read(context: Context) -> Context:
     event = event_of(context, e.AgentsRead)
     link, now = context.model.mesos, context.now
     is_current = link.subscribed and event.subscription == link.subscription_number
-    if not (is_current and context.model.may_change_record):
+    if event.drains_only or not (is_current and context.model.may_change_record):
         return context
     views = {
         agent_id: view

@@ -1,4 +1,4 @@
-"""These planners load the record, subscribe to the Mesos master, and reconcile tasks.
+"""These planners load the record, subscribe to Mesos, acknowledge updates, and reconcile tasks.
 
 To reconcile a task is to ask the master for its current state.  None of this changes the cluster,
 so it is safe while the scheduler knows too little to do anything else.
@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.kept_data import is_sandbox_needed
 from etcdmesos.cluster.queries.launch_config import awaiting_launch_config
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.new_cluster import (
@@ -23,10 +24,13 @@ from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety.origin import unended_backups
 from etcdmesos.cluster.state import commands as c
+from etcdmesos.cluster.state.events import AgentsRead
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.statemachine.asking import deterministic_jitter, with_jitter
+
+DRAIN_CHECK_SECONDS = 30.0
 
 
 def plan_connections(context: Context) -> Context:
@@ -53,11 +57,36 @@ def plan_connections(context: Context) -> Context:
         return context
     if mesos.subscribed:
         context = _save_role(context, context.model.settings.role)
-        context = poll_master_state(context)
+        context = poll_master_state(_acknowledge_updates(context))
         context = _reconcile_unreported_tasks(context)
         context = _reconcile_unreachable_tasks(context)
         return _reconcile_all_tasks(context)
     return _plan_subscription(context)
+
+
+def _acknowledge_updates(context: Context) -> Context:
+    """Acknowledge the deferred updates, except the ends of tasks whose sandboxes are needed.
+
+    An agent keeps a sandbox until then.  But its drain waits for that too, and Mesos refuses to
+    reactivate a draining agent, so no task could ever reach the data.
+    """
+    link, event = context.model.mesos, context.event
+    if not (updates := link.unacknowledged_updates):
+        return context
+    draining = [a.id for a in event.agents if a.draining] if isinstance(event, AgentsRead) else ()
+    withheld = {
+        uuid: status
+        for uuid, status in updates.items()
+        if status.terminal and status.agent_id not in draining
+        if is_sandbox_needed(context.model, status.task_id)
+    }
+    context = context.emit(*(c.Acknowledge(status=s) for s in without(updates, *withheld).values()))
+    if withheld and context.now >= link.drains_checked_at + DRAIN_CHECK_SECONDS:
+        ids = tuple(sorted({status.agent_id for status in withheld.values()}))
+        read = c.ReadAgents(agent_ids=ids, subscription=link.subscription_number, drains_only=True)
+        context, link = context.emit(read), evolve(link, drains_checked_at=context.now)
+    context = context.update(mesos=evolve(link, unacknowledged_updates=withheld))
+    return context.wake_by(link.drains_checked_at + DRAIN_CHECK_SECONDS) if withheld else context
 
 
 def _save_role(context: Context, role: str) -> Context:

@@ -26,7 +26,11 @@ from etcdmesos.cluster.membership.sandbox_check import handle_sandbox_not_listed
 from etcdmesos.cluster.migration.adoption import handle_external_cluster_not_found
 from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_resubscribe
 from etcdmesos.cluster.observe.store import uninstalled_message
-from etcdmesos.cluster.observe.tasks import confirm_death_if_silent, explain_task_exit
+from etcdmesos.cluster.observe.tasks import (
+    confirm_death_if_silent,
+    defer_acknowledgement,
+    explain_task_exit,
+)
 from etcdmesos.cluster.queries.alarms import NOSPACE
 from etcdmesos.cluster.reseed.newer import handle_log_search_failure
 from etcdmesos.cluster.reseed.quorum_watch import reset_quorum_loss_timer
@@ -207,6 +211,14 @@ def _decline_later(context: Context, offer_ids: tuple[str, ...]) -> Context:
     )
 
 
+def _handle_acknowledgement_result(context: Context, command: c.Command) -> Context:
+    """Repeat an acknowledgement that a failed save has dropped.  Mesos may take 10 min to ask."""
+    assert isinstance(command, c.Acknowledge)
+    if context.model.may_change_record or isinstance(context.event, e.CommandDone):
+        return context
+    return defer_acknowledgement(context, command.status)
+
+
 def _handle_decline_result(context: Context, command: c.Command) -> Context:
     """Decline the offers of a call that may not have reached the master."""
     assert isinstance(command, c.Decline | c.DestroyVolumes)
@@ -367,6 +379,7 @@ _RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]]
     c.ReadLastWords: _handle_stderr_read_failure,
     c.ListSandbox: handle_sandbox_not_listed,
     c.Launch: _handle_launch_result,
+    c.Acknowledge: _handle_acknowledgement_result,
     c.Decline: _handle_decline_result,
     c.DestroyVolumes: _handle_decline_result,
     c.Reconcile: _handle_reconcile_result,

@@ -23,6 +23,7 @@ class ListedAgent:
     """Empty for an agent that has not registered since a master failover."""
     port: int = 0
     connected: bool
+    draining: bool = False
     framework_ids: tuple[str, ...] = ()
     """The frameworks that have or had tasks here, even if ACLs hide them.  Only in the summary."""
     reserved: tuple[Resource, ...] = ()
@@ -139,6 +140,7 @@ def parse_agent(agent: Json, *, is_registered: bool) -> ListedAgent:
         ip=_ip_address(agent),
         port=int(agent.get("port", 0)),
         connected=is_registered and is_connected(agent),
+        draining=agent.get("drain_info", {}).get("state") == "DRAINING",
         framework_ids=tuple(agent.get("framework_ids", ())),
         reserved=reserved,
         is_whole=not any(round(amount, 3) for amount in unlisted),

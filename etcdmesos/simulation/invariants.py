@@ -121,7 +121,8 @@ class Invariant(enum.Enum):
         the master."""
     OFFERS = "An offer is never used after it has been rescinded, accepted or declined."
     UPDATES = """The scheduler acknowledges a status update only after it has processed the update
-        and saved its effect. An executor resends each update until the agent acknowledges it."""
+        and saved its effect. Only the end of a task whose sandbox may be needed waits longer. An
+        executor resends each update until the agent acknowledges it."""
     EXECUTOR = """An executor sends a terminal status only after it has reaped etcd. It never runs
         two etcd processes at once. It reports RUNNING only for a voter that knows a leader. A
         member that has run before starts only with its own data. A member that was launched to

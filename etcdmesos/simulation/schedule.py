@@ -231,12 +231,12 @@ def _wait_for_agents(world: World) -> None:
 
 def uninstall(world: World) -> None:
     """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
-    # A deactivated agent offers no volumes, so the scheduler could only name them.
-    for agent in filter(world.mesos.is_deactivated, world.mesos.agents):
-        world.mesos.reactivate_agent(agent)
     world.restart_schedulers(run_mode=RunMode.UNINSTALL)
     until = world.clock.now + UNINSTALL_TIMEOUT_SECONDS
     while world.ledger.saved_record is not None and world.clock.now < until:
+        # A deactivated agent offers no volumes, so the scheduler could only name them.
+        for agent in filter(world.mesos.is_deactivated, world.mesos.agents):
+            world.mesos.reactivate_agent(agent)
         world.operator.give_up_lost_agents()
         world.run(POLL_SECONDS)
     for scheduler in world.schedulers:

@@ -145,6 +145,8 @@ class World(VirtualWorld):
         for disk in self.mesos.disks.values():
             disk.host.disk.on_delete = partial(self.observer.copies.on_deleted, disk.host)
             disk.delete = self.executors.delete_sandbox
+            if self.options.collects_at_once:
+                disk.on_completed = self.executors.delete_finished_sandboxes
         self.mesos.on_gone = self.observer.copies.on_agent_gone
 
     def _backup_storage(self) -> Storage | None:

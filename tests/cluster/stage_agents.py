@@ -24,6 +24,7 @@ class Master:
     """The master's time at the start of the story.  It is far from the scheduler's."""
     reregistered_at: dict[str, float] = field(factory=dict)
     away: set[str] = field(factory=set)
+    draining: set[str] = field(factory=set)
     hides_reservations: bool = False
     books: dict[str, list[Resource]] = field(factory=lambda: defaultdict(list))
     on_agent: dict[str, list[Resource]] = field(factory=lambda: defaultdict(list))
@@ -36,6 +37,7 @@ class Master:
             hostname=f"host-{agent}",
             ip="",
             connected=True,
+            draining=agent in self.draining,
             reserved=() if self.hides_reservations else tuple(self.books[agent]),
             own_reserved=tuple(self.on_agent[agent]) if answers else None,
             reregistered_at=self.reregistered_at.get(agent, 0.0),
@@ -103,6 +105,10 @@ class AgentDirectives:
             self.master.away.discard(agent)
             self.master.reregistered_at[agent] = (self.master.clock or 1.0) + self.now
             self.master.books[agent] = list(self.master.on_agent[agent])
+
+    def do_agent_drains(self, agent: str) -> None:
+        """`agent-drains AGENT`: Let the master list the agent as DRAINING."""
+        self.master.draining.add(agent)
 
     def do_unlisted(self, agent: str) -> None:
         """`unlisted AGENT`: Let the master lose the agent, until it registers again."""

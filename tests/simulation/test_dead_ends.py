@@ -332,6 +332,7 @@ def test_the_status_advises_to_reactivate_drained_agents_after_a_reboot():
     world, _ = cluster_with_writes(**BACKUPS)
     assert world.inject(faults.DrainedAgentsReboot(pick=ALL))
     wait_until(world, lambda: "reactivate" in status_text(world).lower())
+    wait_until(world, lambda: not any(map(world.mesos.is_draining, world.mesos.agents)))
     for agent in world.mesos.agents:
         world.mesos.reactivate_agent(agent)
     assert_recovers(world)

@@ -72,7 +72,7 @@ def handle_record_loaded(context: Context) -> Context:
         reason = "another scheduler has taken over this cluster"
         return context.emit(c.Exit(status=1, reason=reason))
     record = _with_flags_applied(_claimed_record(context, record), context.model)
-    context = select_settings(_activate_record(_acknowledge_deferred_updates(context), record))
+    context = select_settings(_activate_record(context, record))
     return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
 
 
@@ -100,13 +100,6 @@ def _with_flags_applied(record: Record, model: Model) -> Record:
     elif settings.run_mode is not RunMode.FORGET:
         record = with_origin(record, settings)  # where a new cluster gets its data from
     return after_takeover(model, with_usable_tls(record, settings)).record
-
-
-def _acknowledge_deferred_updates(context: Context) -> Context:
-    """Acknowledge the status updates that arrived while the record could not be changed."""
-    mesos = context.model.mesos
-    commands = [c.Acknowledge(status=status) for status in mesos.unacknowledged_updates.values()]
-    return context.emit(*commands).update(mesos=evolve(mesos, unacknowledged_updates={}))
 
 
 def _activate_record(context: Context, record: Record) -> Context:

@@ -57,14 +57,21 @@ MAX_FORMER_TASKS = 20
 def handle_task_updated(context: Context) -> Context:
     """Acknowledge a task's status update, keep it, and apply it to the task's member."""
     status = event_of(context, e.TaskUpdated).status
-    if status.uuid:
-        context = _acknowledge_or_defer(context, status)
+    deferred = context.model.mesos.unacknowledged_updates.values()
+    has_ended = any(update.terminal and update.task_id == status.task_id for update in deferred)
+    if status.uuid and (status.terminal or not context.model.may_change_record):
+        context = defer_acknowledgement(context, status)
+    elif status.uuid:
+        context = context.emit(c.Acknowledge(status=status))
     if status.state is TaskState.GONE_BY_OPERATOR:
         context = context.update(gone_agents=context.model.gone_agents | {status.agent_id})
     mesos = context.model.mesos
     updated_link = evolve(mesos, unreconciled_tasks=mesos.unreconciled_tasks - {status.task_id})
     if gives_up_data(context.model, status):
         return record_task_death(context.update(mesos=updated_link), evolve(status, confirmed=True))
+    if has_ended and (context.model.known_dead(status.task_id) or status.state in MAY_RUN):
+        # Mesos repeats an unacknowledged end, and calls the task unreachable if its agent is.
+        return context.update(mesos=updated_link)
     if context.model.known_dead(status.task_id) and not _disproves_death(context.model, status):
         return _handle_update_after_death(context.update(mesos=updated_link), status)
     if _rejects_duplicate_launch(context, status):
@@ -203,19 +210,13 @@ def _track_etcd_down(context: Context, status: TaskStatus) -> Context:
     )
 
 
-def _acknowledge_or_defer(context: Context, status: TaskStatus) -> Context:
-    """Acknowledge a status update, or defer that until the record is loaded again.
-
-    Mesos resends an update until it is acknowledged, so the next scheduler cannot miss it.
-    """
-    if context.model.may_change_record:
-        return context.emit(c.Acknowledge(status=status))
+def defer_acknowledgement(context: Context, status: TaskStatus) -> Context:
+    """Keep an update for `plan_connections` to acknowledge.  Until then, Mesos resends it."""
     mesos = context.model.mesos
-    return context.update(
-        mesos=evolve(
-            mesos, unacknowledged_updates={**mesos.unacknowledged_updates, status.uuid: status}
-        )
-    )
+    if not mesos.unacknowledged_updates:
+        mesos = evolve(mesos, drains_checked_at=context.now)  # Most sandboxes are released soon.
+    updates = {**mesos.unacknowledged_updates, status.uuid: status}
+    return context.update(mesos=evolve(mesos, unacknowledged_updates=updates))
 
 
 def gives_up_data(model: Model, status: TaskStatus) -> bool:

@@ -1,10 +1,34 @@
-"""The kept data of former members can occupy capacity that a new member needs."""
+"""These queries say which data is kept, and whether it takes room that a new member needs."""
+
+import re
 
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.leftovers import is_running
-from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.queries.stale_record import member_name, newer_than_record
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
+from etcdmesos.cluster.state.record import Member, Record, task_number
+
+RECENT_TASKS = 3
+"""So many of a member's last sandboxes are kept, as a task may take the data and die unheard."""
+
+
+def is_sandbox_needed(model: Model, task_id: str) -> bool:
+    """Return whether the sandbox of an exited task may have data that is still wanted."""
+    record, name = model.record, member_name(task_id)
+    if record.uninstalling or not task_id.startswith(f"{name}-"):
+        return False
+    former = (leftover.member for leftover in record.leftovers if not leftover.released)
+    lost = (member for member in record.lost_members if member.sandbox)
+    owner = next((m for m in (*record.members, *lost, *former) if m.name == name and m.tasks), None)
+    if owner is None:
+        return model.store.rebuilding or bool(newer_than_record(model))
+    number, last = task_number(task_id), task_number(owner.tasks[-1].id)
+    status = model.tasks.get(owner.tasks[-1].id)
+    if owner.volume_size or (number < last and status and status.state in EXECUTOR_RUNNING_STATES):
+        return False  # a task reports only after it has taken the data over
+    data_task = re.search(rf"/executors/{name}-(\d+)/", owner.sandbox)
+    return not data_task or number <= int(data_task[1]) or number > last - RECENT_TASKS
 
 
 def kept_data_hosts(model: Model) -> dict[str, str]:

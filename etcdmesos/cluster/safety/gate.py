@@ -31,6 +31,8 @@ What may stop a member?
 
 When is a copy discarded?
 
+- An exited task's sandbox is kept while its member or leftover may need it, unless its agent is
+  draining: the task's end is not acknowledged (`connections.py`).
 - A task that is no longer a member is killed, which releases its sandbox.  Without a quorum it is
   asked first, and it stays if it has the newest copy.  One that this scheduler did not expect is
   always asked, and becomes a leftover if it has another cluster's data.
@@ -58,10 +60,10 @@ When is a copy discarded?
 - A volume whose disk may hold another owner's data is never destroyed (`doubtful_volumes.py`).
 - A volume that the record does not know becomes a leftover, so it is read first.  So does a removed
   voter that this scheduler never saw in the cluster.
-- Data that was not found is looked for again before a seed is chosen, a backup is restored
-  automatically, or a restore takes the room of its volume (`missing_data.py`).  After a reseed or
-  restore, it is looked for as a leftover for a day.  If one member's data turns up, an automatic
-  reseed waits -reseed-timeout for the others.
+- Data that was not found is looked for again before a seed is chosen or a backup is restored
+  automatically (`missing_data.py`).  A restore gets the room of its volume only from `release`.
+  After a reseed or restore, it is looked for as a leftover for a day.  If one member's data turns
+  up, an automatic reseed waits -reseed-timeout for the others.
 - The data of a member that was removed as corrupt is kept for a day.
 - `etcd-mesos-ctl release` accepts the loss of a leftover or of a former member's volume.
 - What reseeds set aside in a sandbox is deleted after the cluster has been healthy for a day.

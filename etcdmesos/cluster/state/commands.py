@@ -67,6 +67,8 @@ class ReadAgents(Command):
     subscription: int
     after: str = ""
     """The ID of an operation whose result had arrived before this read."""
+    drains_only: bool = False
+    """Whether the read only checks for drains, and prepares no operation."""
 
     longest_pause = 10.0
 

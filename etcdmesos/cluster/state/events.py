@@ -236,6 +236,7 @@ class AgentsRead(Event):
     agent_ids: tuple[str, ...]
     subscription: int
     after: str
+    drains_only: bool = False
     agents: tuple[ListedAgent, ...]
     master_time: float
     """The Unix time on the master's clock, or 0 if that is unknown."""

@@ -131,10 +131,8 @@ class MesosLink:
     unreconciled_since: float = 0.0
     """When a task was last added to those."""
     unacknowledged_updates: Mapping[str, TaskStatus] = {}
-    """The status updates that arrived while this scheduler could not change the record, by UUID.
-
-    They are acknowledged once it can.  Until then, Mesos would resend them to the next scheduler.
-    """
+    """The status updates that wait for the record, or for their sandboxes' release, by UUID."""
+    drains_checked_at: float = 0.0
     reconcile_at: float = 0.0
     """When to ask Mesos about the tasks in `unreconciled_tasks` (explicit reconciliation)."""
     reconcile_wait: float = 0.0

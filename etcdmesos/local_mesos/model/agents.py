@@ -348,10 +348,13 @@ class Agents:
             framework = records.frameworks.get(framework_id)
             if framework is None:
                 continue
-            if task.terminal:
+            if task.terminal and state != "TASK_UNREACHABLE":
                 framework.add_completed_task(task)
                 continue
+            # An exited task is reported as unreachable too, but is listed with its final state.
+            final_state = task.state if task.terminal else ""
             self._update_task(framework, task, state, text, reason, agent.id, **extra_fields)
+            task.state = final_state or task.state
             if state == "TASK_UNREACHABLE":
                 framework.unreachable[task_id] = task
             else:

@@ -282,7 +282,7 @@ class Executors:
             del self._disk.executors[executor.key]
             executor.completed.extend(executor.launched.values())
             executor.launched.clear()
-            self._disk.completed_executors.append(executor)
+            self._disk.complete(executor)
 
     # Messages
 

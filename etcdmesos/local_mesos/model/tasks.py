@@ -299,6 +299,10 @@ class AgentDisk:
         """Return the agent's libprocess PID."""
         return f"slave(1)@{self.address or self.info['hostname']}:{self.info['port']}"
 
+    def complete(self, executor: Executor) -> None:
+        """Leave an executor's sandbox to the garbage collection."""
+        self.completed_executors.append(executor)
+
     def agent_info(self) -> Json:
         """Return the AgentInfo, with the agent's ID if a master has assigned one."""
         return {**self.info, "id": {"value": self.agent_id}} if self.agent_id else self.info

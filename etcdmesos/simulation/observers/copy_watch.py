@@ -259,6 +259,12 @@ class CopyWatch:
             for container in containers:
                 if container.executor_id == target:
                     self.on_sandbox_given_up(container.sandbox)
+        elif isinstance(command, c.Acknowledge) and command.status.terminal:
+            for container in self._world.executors.finished:
+                # A drain is the operator's doing, and cannot end without the acknowledgement.
+                is_drained = self._world.mesos.is_deactivated(container.host.name)
+                if container.executor_id == command.status.task_id and not is_drained:
+                    self.on_sandbox_given_up(container.sandbox)
 
     def on_sandbox_given_up(self, sandbox: str) -> None:
         """Blame etcd-mesos for a later loss of `sandbox`, because it ends the task."""

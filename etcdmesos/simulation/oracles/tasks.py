@@ -3,11 +3,13 @@
 from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum
+from etcdmesos.cluster.queries.stale_record import member_name, newer_than_record
 from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
 from etcdmesos.cluster.state.constraints import Agent, first_violated
-from etcdmesos.cluster.state.events import TaskUpdated
+from etcdmesos.cluster.state.events import CommandFailed, TaskUpdated
+from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.observations import MAX_DESCRIBE_REQUESTS
-from etcdmesos.cluster.state.record import Member, Record, Role
+from etcdmesos.cluster.state.record import Member, Record, Role, task_number
 from etcdmesos.cluster.status import report
 from etcdmesos.mesos.resources import volume_id
 from etcdmesos.mesos.tasks import TaskStatus
@@ -24,7 +26,6 @@ from etcdmesos.simulation.facts import (
 )
 from etcdmesos.simulation.invariants import Invariant
 from etcdmesos.simulation.oracles.books import Ledger, oracle
-from etcdmesos.statemachine.step import RecordLoaded
 
 
 @oracle(Invariant.STRAYS, Stepped)
@@ -135,35 +136,52 @@ def former_members_are_stopped(ledger: Ledger, fact: Settled) -> Iterator[str]:
 
 @oracle(Invariant.UPDATES, Stepped)
 def acknowledges_what_it_took_in(_ledger: Ledger, fact: Stepped) -> Iterator[str]:
-    """Check that each delivered status update is acknowledged once, by the step that processes it.
+    """Check that each delivered status update is acknowledged once, after it was processed.
 
     An update that arrives before the record is loaded is acknowledged after the load, because its
-    effect may need a save.
+    effect may need a save.  Only the end of a task whose sandbox may be needed waits longer.
     """
-    event = fact.event
-    step = fact.step
-    acknowledged = [
-        command.status.uuid for command in step.commands if isinstance(command, Acknowledge)
-    ]
-    if not isinstance(event, TaskUpdated):
-        yield from _check_deferred_updates(fact, acknowledged)
-        return
-    status = event.status
-    expected = [status.uuid] if status.uuid and fact.before.may_change_record else []
-    if acknowledged != expected:
-        yield f"{status.state.value} of {status.task_id} is not acknowledged as received"
-    if acknowledged and not _is_processed(fact, status):
-        yield f"{status.state.value} of {status.task_id} is acknowledged, but not processed"
+    event, before, model = fact.event, fact.before, fact.step.model
+    acknowledged = [c.status.uuid for c in fact.step.commands if isinstance(c, Acknowledge)]
+    deferred = model.mesos.unacknowledged_updates
+    # Mesos sends the updates again to a new subscription.
+    is_same_link = model.mesos.subscription_number == before.mesos.subscription_number
+    kept = is_same_link and (model.mesos.subscribed or not before.mesos.subscribed)
+    received = dict(before.mesos.unacknowledged_updates) if kept else {}
+    match event:
+        case CommandFailed(command=Acknowledge(status=status)) if status.uuid in deferred:
+            received[status.uuid] = status
+        case TaskUpdated(status=status) if status.uuid:
+            received[status.uuid] = status
+            if before.may_change_record and not _is_processed(fact, status):
+                verb = "acknowledged" if status.uuid in acknowledged else "deferred"
+                yield f"{status.state.value} of {status.task_id} is {verb}, but not processed"
+    if not set(acknowledged) <= set(received):
+        yield "an update is acknowledged that was not received"
+    if acknowledged and not (before.may_change_record or model.may_change_record):
+        yield "an update is acknowledged before the record is loaded"
+    for uuid, status in received.items():
+        name = f"{status.state.value} of {status.task_id}"
+        if acknowledged.count(uuid) + (uuid in deferred) != 1:
+            yield f"{name} is not acknowledged as received"
+        is_withheld = uuid in deferred and model.may_change_record and model.mesos.subscribed
+        # A planner may release a sandbox after the step's acknowledgements have been chosen.
+        if is_withheld and not any(_may_keep_sandbox(each, status) for each in (before, model)):
+            yield f"{name} is not acknowledged, although its sandbox is not needed"
 
 
-def _check_deferred_updates(fact: Stepped, acknowledged: list[str]) -> Iterator[str]:
-    """Check that a step without an update acknowledges just those that waited for the record."""
-    loads_record = isinstance(fact.event, RecordLoaded)
-    deferred = fact.before.mesos.unacknowledged_updates if loads_record else ()
-    if not set(acknowledged) <= set(deferred):
-        yield "an update is acknowledged that did not come with this event"
-    if deferred and fact.step.model.may_change_record and len(acknowledged) != len(deferred):
-        yield "updates from before the record was loaded are not acknowledged"
+def _may_keep_sandbox(model: Model, status: TaskStatus) -> bool:
+    """Return whether `status` ends a task whose data no later task has, and may be wanted."""
+    record, name = model.record, member_name(status.task_id)
+    if not status.terminal or record.uninstalling:
+        return False
+    former = [leftover.member for leftover in record.leftovers if not leftover.released]
+    owners = [m for m in (*record.members, *record.lost_members, *former) if m.name == name]
+    if not owners:
+        return model.store.rebuilding or bool(newer_than_record(model))
+    later = (t for t in owners[0].tasks[-1:] if task_number(t.id) > task_number(status.task_id))
+    states = (model.tasks[task.id].state for task in later if task.id in model.tasks)
+    return not owners[0].volume_size and set(states).isdisjoint(EXECUTOR_RUNNING_STATES)
 
 
 def _is_processed(fact: Stepped, status: TaskStatus) -> bool:

@@ -19,7 +19,7 @@ from etcdmesos.adapters.mesos.framework import FrameworkDescription
 from etcdmesos.adapters.mesos.master_detection import FixedMaster
 from etcdmesos.adapters.mesos.scheduler import MesosScheduler
 from etcdmesos.adapters.mesos.state_reader import MasterStateReader
-from etcdmesos.cluster.state.commands import Acknowledge, Launch, ReadMasterState, Subscribe
+from etcdmesos.cluster.state.commands import Acknowledge, Launch, Subscribe
 from etcdmesos.cluster.state.events import (
     CommandDone,
     CommandFailed,
@@ -362,7 +362,7 @@ class _AdapterPort(Port):
         self._state = MasterStateReader(detector=detector, framework_name=FRAMEWORK, post=post)
 
     def submit(self, command: Command, /) -> None:
-        port = self._state if isinstance(command, ReadMasterState) else self._scheduler
+        port = self._state if isinstance(command, self._state.carries_out) else self._scheduler
         port.submit(command)
 
     def close(self) -> None:

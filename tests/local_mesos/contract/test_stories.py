@@ -12,6 +12,7 @@ from etcdmesos.cluster.state.commands import (
     Decline,
     Kill,
     Launch,
+    ReadAgents,
     ReadMasterState,
     Reconcile,
     Revive,
@@ -23,6 +24,7 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import (
     AgentLost,
+    AgentsRead,
     CommandDone,
     Disconnected,
     Event,
@@ -588,6 +590,43 @@ def test_an_exited_task_is_listed_until_its_update_is_acknowledged(start_mesos: 
     assert [task.state for task in read_state(session).frameworks[0].tasks] == [TaskState.FAILED]
     session.submit_and_wait(Acknowledge(status=status))
     assert not read_state(session).frameworks[0].tasks
+
+
+def test_an_unacknowledged_end_is_resent_to_a_new_scheduler_and_holds_up_a_drain(
+    start_mesos: StartMesos,
+) -> None:
+    stand = start_mesos()
+    first = subscribe(stand)
+    agent_id = first.launch("t", "TASK_FAILED").agent_id
+    first.wait_for_status("t", TaskState.FAILED)
+    session = subscribe(stand, first.framework_id)
+    status = session.wait_for_status("t", TaskState.FAILED)
+
+    def is_draining() -> bool:
+        session.submit(ReadAgents(agent_ids=(agent_id,), subscription=1, drains_only=True))
+        return session.wait_for_event(AgentsRead).agents[0].draining
+
+    assert not is_draining()
+    stand.call_operator_api("DRAIN_AGENT", agent_id)
+    stand.pass_time(lambda: False, 0.5)
+    assert is_draining()
+    session.submit_and_wait(Acknowledge(status=status))
+    stand.pass_time(lambda: False, 1.0)
+    assert not is_draining()
+
+
+def test_a_task_with_an_unacknowledged_end_is_reported_as_unreachable_with_its_agent(
+    start_mesos: StartMesos,
+) -> None:
+    stand = start_mesos(short_pings=True)
+    session = subscribe(stand)
+    session.launch("t", "TASK_FAILED")
+    session.wait_for_status("t", TaskState.FAILED)
+    stand.pause(1)
+    session.wait_for_status("t", TaskState.UNREACHABLE)
+    assert [task.state for task in read_state(session).frameworks[0].tasks] == [TaskState.FAILED]
+    stand.resume(1)
+    session.wait_for_status("t", TaskState.FAILED)
 
 
 def test_an_agent_that_is_marked_gone_after_a_failover_stays_outstanding(

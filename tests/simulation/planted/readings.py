@@ -101,12 +101,10 @@ def acknowledges_before_taking_in() -> Cores:
 def never_acknowledges_an_end() -> Cores:
     """Plant a bug: the scheduler never acknowledges a terminal status update."""
 
-    def falsify(context: Context, result: Context) -> Context:
-        event = context.event
-        assert isinstance(event, e.TaskUpdated)
-        return change_commands(result, Acknowledge, lambda _: None) if event.status.dead else result
+    def falsify(_context: Context, result: Context) -> Context:
+        return change_commands(result, Acknowledge, lambda ack: None if ack.status.dead else ack)
 
-    return with_changed_result("handle_task_updated", falsify)
+    return with_changed_result("plan_connections", falsify)
 
 
 @planted("strays_are_ended", "no_stray_survives")

@@ -54,6 +54,8 @@ class Container:
     backoff_max: float
     on_exit: Callable[[int], None] = field(repr=False)
     """The callback that takes the wait status: `status << 8`, or the number of the signal."""
+    is_collectable: Callable[[], bool] = field(repr=False, default=lambda: True)
+    """Whether the agent may delete the sandbox, which waits for the last acknowledgement."""
 
 
 ExecutorFactory = Callable[[Container], ExecutorProcess]
@@ -98,6 +100,12 @@ class AgentDisk(tasks.AgentDisk):
     """Whether the master may have missed an executor's exit, and still withhold its resources."""
     delete: Callable[[Host, str], object] = delete_below
     """The function that deletes a folder with its contents."""
+    on_completed: Callable[[Host], object] = lambda _host: None
+    """Called when a sandbox has become collectable."""
+
+    def complete(self, executor: Executor) -> None:
+        super().complete(executor)
+        self.on_completed(self.host)
 
     def wipe_agent_state(self) -> None:
         """Forget the agent's ID, executors and updates.  Sandboxes and processes stay."""
@@ -291,6 +299,7 @@ class _Machine:
                 recovery_timeout=options.recovery_timeout,
                 backoff_max=options.reregistration_timeout,
                 on_exit=partial(self._on_container_exit, executor),
+                is_collectable=lambda: executor in disk.completed_executors,
             )
         )
         return True

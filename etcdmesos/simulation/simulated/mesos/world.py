@@ -329,8 +329,14 @@ class SimulatedMesos:
             self.master.dispatch(self.master.agents.drain, agent_id)
 
     def reactivate_agent(self, agent: str) -> None:
-        """Send REACTIVATE_AGENT."""
-        self.master.dispatch(self.master.agents.reactivate, self.agent_id(agent))
+        """Send REACTIVATE_AGENT, which the master refuses until the drain has finished."""
+        if not self.is_draining(agent):
+            self.master.dispatch(self.master.agents.reactivate, self.agent_id(agent))
+
+    def is_draining(self, agent: str) -> bool:
+        """Return whether a drain waits for a task's end, or for the acknowledgement of one."""
+        listed = self.master.records.agents.get(self.agent_id(agent))
+        return self.is_deactivated(agent) and listed is not None and bool(listed.tasks)
 
     def is_deactivated(self, agent: str) -> bool:
         """Return whether the agent was drained, and has not been reactivated."""

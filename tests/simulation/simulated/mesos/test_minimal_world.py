@@ -42,7 +42,7 @@ def test_killing_an_executor_stops_its_etcd_and_keeps_its_data() -> None:
     assert isinstance(kept, DataDirectory)
     assert not kept.empty
     world.executors.delete_finished_sandboxes(host)
-    assert host.disk.read(path) is None
+    assert host.disk.read(path) is kept  # the task's end is not acknowledged yet
 
 
 def test_the_cluster_is_healthy_again_after_a_master_failover() -> None:
