@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
+from etcdmesos.cluster.reason import Code
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.returning_data import mount_data_disk
 from etcdmesos.simulation.schedule import settle
@@ -163,22 +164,27 @@ def test_writes_of_a_member_wrongly_declared_dead_stay_recoverable() -> None:
 
 
 @pytest.mark.parametrize("mounted", [True, False])
-def test_a_restore_rechecks_that_volumes_are_empty_before_destroying_them(mounted: bool) -> None:
+def test_a_restore_destroys_volumes_that_look_empty_only_after_a_release(mounted: bool) -> None:
     """All agents have booted without their disks, and have no room for a second volume.
 
-    The restore is deferred for one more search.  If that finds the data, the original cluster
-    recovers.  Otherwise the restore finishes, even across a failover.
+    The restore waits, even across a failover, and keeps searching.  If it finds the data, the
+    original cluster recovers, and otherwise the operator follows the advice to release the volumes.
     """
     world = cluster_without_disks(**FULL_AGENTS)
     world.operator.restore()
-    run_until(world, lambda: phase(world) == "restoring")
-    if mounted:
-        run_until(mount_all_disks(world), lambda: phase(world) == "healthy")
-        assert_original_cluster_recovers(world)
-        return
     run_until(world, lambda: saved_record(world).deferred_restore is not None)
     world.scheduler.kill()
-    run_until(world, lambda: bool(saved_record(world).restores))
+    world.run(150.0)
+    run_until(world, lambda: Code.DATA_TAKES_ROOM in world.operator.reason_codes())
+    assert len(saved_record(world).volume_owners) == 3
+    if mounted:
+        mount_all_disks(world)
+    world.operator.intervene_when_asked()
+    run_until(world, lambda: phase(world) == "healthy")
+    if mounted:
+        assert_original_cluster_recovers(world)
+    else:
+        assert saved_record(world).restores
 
 
 def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() -> None:

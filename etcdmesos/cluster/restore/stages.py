@@ -13,12 +13,14 @@ from etcdmesos.cluster.agent_operations import check_agents
 from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import has_untried_restart
+from etcdmesos.cluster.missing_data import search_pause
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.queries.missing_data import data_search_of
 from etcdmesos.cluster.queries.new_cluster import earlier_claims, new_cluster_blocker
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
@@ -77,10 +79,6 @@ def plan_restore(context: Context) -> Context:
 def _advance_restore(context: Context, restore: Restore) -> Context:
     """Apply the next decision about the restore, or else send the commands of its current stage."""
     decision: Decision | NotYet
-    # Volumes that a search finds empty are destroyed at once, so it must wait for their agents.
-    for held in context.model.offers.values():
-        if held.offer.agent_id in context.model.offer_search.blocked_by_former_members:
-            context, _ = check_agents(context, [held.offer])
     if _data_returned(context):
         decision = d.DataReturned()
     else:
@@ -173,15 +171,16 @@ def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYe
 def _decide_without_placement(model: Model, restore: Restore, now: float) -> Decision | NotYet:
     """Wait for an offer, or interrupt the restore if the lost members' volumes leave it no room.
 
-    Making room means destroying those volumes.  Their data was missing, but may be back, for
-    example after a disk was mounted.  So the restore gives way to that data, or to a search for it.
+    Only the operator can release those volumes.  Their data was missing, but a disk may be mounted
+    at any time.  So the restore gives way to that data, and now and then to a search for it.
     """
     # A reservation without its volume has nothing to search, so only the operator can release it.
     members_in_the_way = (
         set(names_blocking_placement(model, now)) - model.offer_search.missing_volumes
     )
     may_return = (member for member in model.record.lost_members if not is_given_up(member))
-    if not any(member.name in members_in_the_way for member in may_return):
+    searches = [data_search_of(model, m) for m in may_return if m.name in members_in_the_way]
+    if not searches:
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
     # offers, before concluding that no agent has room.
@@ -193,7 +192,8 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     if names_with_returned_data(model, now):
         # A lost member's data is back.  That ends an automatic restore, but not an operator's.
         return NotYet() if restore.by_operator else d.DataReturned()
-    return d.DataSearchNeeded()
+    search_at = view.since + search_pause(view.since - max(search.since for search in searches))
+    return NotYet(search_at) if now < search_at else d.DataSearchNeeded()
 
 
 def _decide_in_fetching(context: Context, restore: Restore) -> Decision | NotYet:

@@ -16,7 +16,6 @@ from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.members import all_members_exited, reachable_members
-from etcdmesos.cluster.queries.missing_data import just_found_no_data
 from etcdmesos.cluster.queries.own_data import only_doubtful_data_is_left
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE, Begun
@@ -27,7 +26,6 @@ from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_DAMAGE
 from etcdmesos.cluster.state.restore import Restore, RestoreStage, Rollback
-from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
@@ -148,24 +146,8 @@ def restore_if_lost(context: Context) -> Context:
         context = search_for_data_if_awaited(context, verdict.reason)
         return context if verdict.until is None else context.wake_by(verdict.until)
     if (deferred := context.model.record.deferred_restore) is not None:
-        return _resume_deferred(context, deferred)
+        return _begin_postponed(context, deferred)
     if context.model.restore_view.pending or has_untried_restart(context.model, context.now):
         return context
     allow_older = context.model.settings.restore.older  # in case the newest backup is damaged
     return request_restore(context, Source(), "-restore-policy=auto is set", older=allow_older)
-
-
-def _resume_deferred(context: Context, restore: Restore) -> Context:
-    """Resume a restore that was postponed to search once more for the lost members' data.
-
-    If the restore needs the disk space of their volumes, destroy the volumes that proved empty.
-    """
-    context = _begin_postponed(context, restore)
-    was_waiting_for_room = restore.stage is RestoreStage.LAUNCHING
-    if not was_waiting_for_room:
-        return context
-    lost = context.model.record.lost_members
-    empty = [m for m in lost if m.volume_size and just_found_no_data(context.model, m, context.now)]
-    # A volume size of 0 and no sandbox path mean that the member has no data anywhere.
-    lost = tuple(evolve(m, volume_size=0.0, sandbox="") if m in empty else m for m in lost)
-    return retire_volumes(context, empty, disposable=True).update_record(lost_members=lost)

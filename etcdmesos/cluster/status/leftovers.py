@@ -11,7 +11,6 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.copies import leftover_backup_name
-from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.kept_data import (
     data_location,
     kept_data_hosts,
@@ -192,14 +191,8 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     restore = model.record.restore
     if restore is not None and restore.stage is RestoreStage.CHOOSING:
         return  # Advise no deletion before a backup has been verified, and needs the room.
-    # Missing data may be back, so a restore searches such a volume again before it takes the room.
-    searched = {m.name for m in model.record.lost_members if m.data_gone and not is_given_up(m)}
-    searched -= model.offer_search.missing_volumes
-    names = tuple(
-        name
-        for name in names_blocking_placement(model, now)
-        if name not in searched and not _will_be_released_soon(model, name)
-    )
+    in_the_way = names_blocking_placement(model, now)
+    names = tuple(name for name in in_the_way if not _will_be_released_soon(model, name))
     if names:
         kept = tuple(describe_kept_data(model, name, now) for name in names)
         yield Reason(Code.DATA_TAKES_ROOM, members=names, kept=kept, arguments=" ".join(names))
@@ -243,6 +236,8 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
 def describe_kept_data(model: Model, name: str, now: float) -> str:
     """Describe which data of the former member is kept, on which host, and until when."""
     host = kept_data_hosts(model)[name]
+    if any(lost.name == name and lost.data_gone for lost in model.record.lost_members):
+        return f"the volume of {name} on {host} looks empty (check that its disk is mounted)"
     leftover = model.record.leftover(name)
     storage = "sandbox" if leftover is not None and not leftover.member.volume_size else "volume"
     return (

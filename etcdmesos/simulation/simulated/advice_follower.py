@@ -239,8 +239,15 @@ class AdviceFollower:
         return tuple(m.name for m in members if m.agent_id in gone and f"{m.name}-" in message)
 
     def _release(self, step: AdvisedStep) -> _Action:
+        """Release data.  If the text says that it is missing, first look whether it is back."""
+        if "looks empty" in step.message and self._has_mounted_data(step.arguments):
+            return None
         send = partial(self._world.operator.send, e.ReleaseAsked, members=step.arguments)
         return send if step.arguments else None
+
+    def _has_mounted_data(self, names: tuple[str, ...]) -> bool:
+        paths = (path for disk in self._world.mesos.disks.values() for path in disk.host.disk.paths)
+        return any(path.endswith(tuple(f"/data/{name}" for name in names)) for path in paths)
 
     def _rebuild_record(self, step: AdvisedStep) -> _Action:
         """Restart the schedulers with -rebuild-record, unless this is the cluster's first start."""
