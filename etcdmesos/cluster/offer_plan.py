@@ -20,6 +20,7 @@ from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.safety.gate import awaits_test_write
 from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import Decline, ReadAgents, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -141,6 +142,7 @@ def _decline_offers(
     # A restart may wait for the rest of its resources, and its machine may have a new address.
     restarts = {i for plan in restart_plans(model, context.now) for i in plan.placement.offer_ids}
     wanted = model.reserved_offers().union(chosen, restarts, _offers_awaiting_master(model))
+    wanted |= {i for i, h in model.offers.items() if awaits_test_write(model, h.offer, context.now)}
     unneeded = [
         offer_id
         for offer_id, held in model.offers.items()

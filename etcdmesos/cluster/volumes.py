@@ -273,6 +273,8 @@ def _check_for_gone_agents(context: Context) -> Context:
 def _destroy_offered(context: Context, offer: Offer) -> Context:
     """Destroy former members' volumes and reservations in `offer`, if the safety rules allow it."""
     model, now = context.model, context.now
+    if gate.awaits_test_write(model, offer, now) and model.write_probe.failing_since is None:
+        return context.update(write_probe=evolve(model.write_probe, next_probe_at=now))
     command = gate.release_resources(model, offer, now)
     if command is None:
         return context

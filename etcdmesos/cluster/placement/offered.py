@@ -8,6 +8,7 @@ from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.selection import avoided_at, backed_off_at, ports_of_failures
 from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.queries.busy_members import copy_seconds
+from etcdmesos.cluster.safety.gate import awaits_test_write
 from etcdmesos.cluster.state.model import Model, without
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Member
@@ -28,6 +29,7 @@ def usable_offers(model: Model, now: float) -> list[Offer]:
         without_members_ports(model, held.offer)
         for held in model.offers.values()
         if held.offer.agent_id not in occupied_agents
+        and not awaits_test_write(model, held.offer, now)
         and not maintenance_is_near(model, held.offer.unavailability, unix_time)
     ]
 

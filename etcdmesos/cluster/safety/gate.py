@@ -48,9 +48,9 @@ When is a copy discarded?
 - A backup is restored automatically only if no reachable agent has the data of a member.  It is
   restored over a running cluster only after a new backup that undoes the restore.  The stopped
   members then add the last writes to that undo, unless their data cannot be copied.
-- A former member's volume is destroyed only while a quorum serves and no members disagree, and a
-  day after a reseed, a restore or the removal of an unreported member at the earliest.  That does
-  not apply to an empty one, or during an uninstall.
+- A former member's volume is destroyed only if a quorum has committed since its offer and no
+  members disagree, and a day after a reseed, a restore or the removal of an unreported member at
+  the earliest.  That does not apply to an empty one, or during an uninstall.
 - A former member that may be newer than the new cluster (a leftover) is kept without a deadline
   (`leftovers.py`).  When it returns, its etcd is stopped; its task is killed if it does not confirm
   that.  If its agent has a new ID, the task that takes its sandbox's data over stops it.  It is
@@ -129,7 +129,7 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.etcd.members import Alarm, ListedMember
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import Resource, claim_of, volume_id, without_volume
+from etcdmesos.mesos.resources import Resource, claim_of, claims_in, volume_id, without_volume
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import Down
@@ -726,7 +726,7 @@ def release_resources(model: Model, offer: Offer, now: float) -> c.DestroyVolume
     If a volume must be kept, the member's other reservations are still released, because a new
     member may need them.  The result is None if there is nothing to release.
     """
-    if readiness_blocker(model) is not None:
+    if readiness_blocker(model) is not None or awaits_test_write(model, offer, now):
         return None
     released = []
     for volume in model.record.former_volumes:
@@ -736,6 +736,18 @@ def release_resources(model: Model, offer: Offer, now: float) -> c.DestroyVolume
             r for r in offer.resources if claim_of(r) == claim and (may_destroy or not volume_id(r))
         ]
     return _release_command(offer, released) if released else None
+
+
+def awaits_test_write(model: Model, offer: Offer, now: float) -> bool:
+    """Return whether destroying a volume in `offer` lacks only a write committed since then."""
+    record, held = model.record, model.offers.get(offer.id)
+    # Probes stay valid for some seconds, in which the cluster may have died.
+    is_stale = held is not None and (model.write_probe.committed_at or 0.0) < held.since
+    if not is_stale or not record.served or record.uninstalling:
+        return False
+    owners = {claim.member for claim in claims_in(filter(volume_id, offer.resources))}
+    volumes = (v for v in record.former_volumes if v.member in owners and not v.disposable)
+    return any(allows(model, acts.DestroyVolume(volume), now) for volume in volumes)
 
 
 def _release_command(offer: Offer, resources: list[Resource]) -> c.DestroyVolumes:
