@@ -95,7 +95,7 @@ reasons:
   agent_needs_restart: >-
     [Restart the agent's process](guide/mesos.md#when-an-agent-registers-again), which leaves its tasks running
   data_takes_room: >-
-    Add an agent, or wait until the time in the message.  If you do not need [the writes that it may
+    Add an agent, mount a missing disk, or wait until the time in the message.  If you do not need [the writes that it may
     contain](reference/reseeding.md#when-old-data-blocks-a-new-member), run `etcd-mesos-ctl release` with the names in the
     message
   waiting_for_offers, too_few_offers, waiting_for_room: >-
@@ -174,8 +174,7 @@ reasons:
   leftover_awaited, leftover_needs_room: >-
     If you need [those writes](guide/restoring.md#recover-lost-writes), start that agent or free resources on it
   leftover_unreadable: >-
-    If you need those writes, copy the data from that path [before Mesos deletes
-    it](guide/mesos.md#how-long-a-sandbox-is-kept)
+    If you need those writes, copy the data from that path before you release it
   waiting_for_member_list, no_tasks_to_rebuild_from: >-
     Check `-cluster-name` and `-mesos-role`, and that the members' agents are running and reachable.  If no member's data
     can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
