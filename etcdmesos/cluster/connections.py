@@ -84,7 +84,7 @@ def _acknowledge_updates(context: Context) -> Context:
     if withheld and context.now >= link.drains_checked_at + DRAIN_CHECK_SECONDS:
         ids = tuple(sorted({status.agent_id for status in withheld.values()}))
         read = c.ReadAgents(agent_ids=ids, subscription=link.subscription_number, drains_only=True)
-        context, link = context.emit(read), evolve(link, drains_checked_at=context.now)
+        context, link = context.ask(read), evolve(link, drains_checked_at=context.now)
     context = context.update(mesos=evolve(link, unacknowledged_updates=withheld))
     return context.wake_by(link.drains_checked_at + DRAIN_CHECK_SECONDS) if withheld else context
 
