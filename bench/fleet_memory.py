@@ -105,6 +105,7 @@ def cluster(etcd: Path, folder: Path) -> Iterator[tuple[Client, Callable[[], Cen
             *("-mesos-user=root", "-service-user=root", f"-etcd-bin={etcd}"),
             f"-executor-bin={stand.PROJECT}/bin/etcd-mesos-executor",
             *(f"-backup-url=file://{folder}/backups", f"-scratch-dir={folder}"),
+            f"-state-dir={folder}/state",
             *("-address=127.0.0.1", f"-admin-port={admin_port}"),
             f"-artifact-port={admin_port + 1}",
         )

@@ -10,6 +10,7 @@ import argparse
 import functools
 import ipaddress
 import json
+import os
 import queue
 import subprocess
 import tempfile
@@ -265,7 +266,8 @@ def _running_scheduler(tree: Path, etcd: Path, master_port: int) -> Iterator[int
             "-artifact-port=0",
             f"-zk-framework-persist=file://{folder}/record",
         ]
-        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+        environment = {**os.environ, "STATE_DIRECTORY": folder}
+        with subprocess.Popen(command, stderr=subprocess.DEVNULL, env=environment) as process:
             try:
                 yield process.pid
             finally:

@@ -264,6 +264,7 @@ def scheduler(
         f"-admin-port={admin_port}",
         "-artifact-port=0",
         f"-zk-framework-persist=file://{folder}/record",
+        f"-state-dir={folder}/state",
         *flags,
     ]
     with (folder / "scheduler.log").open("wb") as output:

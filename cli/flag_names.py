@@ -149,6 +149,7 @@ ALL_FLAG_NAMES = (
     "skip-leased",
     "snapshot",
     "start-empty",
+    "state-dir",
     "sweep",
     "timeout",
     "tls",

@@ -16,12 +16,10 @@ from .settings import FlagValues, Setting
 PROGRAM = "etcd-mesos-scheduler"
 _DESCRIPTION = """\
 Runs one etcd cluster on Mesos.  Most clusters need only these flags:
-  -master                the address of the Mesos master
-  -cluster-name          the name of the cluster
-  -cluster-size          the number of members
-  -zk-framework-persist  where the scheduler stores its state
-  -backup-url            where to store backups
-  -admin-token-file      the token that authorizes changes with etcd-mesos-ctl
+  -master        the address of the Mesos master
+  -cluster-name  the name of the cluster
+  -cluster-size  the number of members
+  -backup-url    where to store backups
 
 For production, run etcd-mesos-ctl init.  It writes a file for -config that also
 sets up TLS and encrypted backups.  All flags are listed below."""

@@ -13,7 +13,7 @@ from etcdmesos import flags as f
 from etcdmesos.cluster.state.cluster_config import DEFAULT_SIZE
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.errors import BadUsage
-from etcdmesos.simulation.simulated.scheduler.configuration import MASTER, ignored_flags
+from etcdmesos.simulation.simulated.scheduler.configuration import ignored_flags
 from etcdmesos.simulation.survival.experiment import OPERATOR_DELAY, Effects, measure
 from etcdmesos.simulation.survival.failures import FAILURES
 from etcdmesos.simulation.survival.report import (
@@ -47,7 +47,8 @@ FLAGS = f.group(
 
 def run(values: FlagValues) -> int:
     """Simulate failures with a scheduler's flags, and print their effects.  Raises BadUsage."""
-    config = f.to_config(SchedulerConfig, {**values, "master": values["master"] or MASTER})
+    master = values["master"] or "zk://zookeeper:2181/mesos"
+    config = f.to_config(SchedulerConfig, {**values, "master": master})
     if values["seed"] is not None:
         return _replay(config, values)
     seeds = values["seeds"] if "seeds" in values.settings else SEEDS

@@ -28,7 +28,7 @@ IF_EMPTY = {
 A template with an undefined variable produces such values.
 """
 IF_EMPTY_IN_A_DAEMON = IF_EMPTY | {
-    "admin-token-file": "every command that changes the cluster is rejected",
+    "admin-token-file": "the scheduler makes its own token",
     "backup-private-key-file": "encrypted backups cannot be tested or restored",
     "backup-public-key": "it does not enable the encryption of backups",
     "backup-url": "this scheduler takes no backups",
@@ -37,7 +37,7 @@ IF_EMPTY_IN_A_DAEMON = IF_EMPTY | {
     "etcd-credentials-file": "etcd is used without a password",
     "mesos-authentication-secret-file": "Mesos is used without authentication",
     "zk-authentication-file": "ZooKeeper is used without authentication, unless its URL has a user",
-    "zk-framework-persist": "the record is not stored",
+    "zk-framework-persist": "the record is in its default place",
 }
 _FREE_TEXT = ("key", "prefix", "reason")
 _DAY = units.SECONDS["d"]

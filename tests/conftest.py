@@ -94,9 +94,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+@pytest.fixture(scope="session", autouse=True)
+def shared_state_folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Do as `state_folder` does, for the daemons that several tests share."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("STATE_DIRECTORY", str(tmp_path_factory.mktemp("state")))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def state_folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Name a folder for this test's proxies, which would otherwise write to the user's home."""
+    """Name a folder for this test's daemons, which would otherwise write to the user's home."""
     folder = tmp_path_factory.getbasetemp() / f"state-{uuid.uuid4().hex}"
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("STATE_DIRECTORY", str(folder))

@@ -69,7 +69,8 @@ FLAGS: tuple[f.Flag, ...] = (
            "one is down.  To find all schedulers, use their -zk-framework-persist URL: "
            "zk://host:port,host:port/path"),
     f.Flag("token-file", f.text, "", "file with the admin token; commands that change the "
-           f"cluster require it, unless the token is in {TOKEN_VARIABLE}"),
+           f"cluster require it, unless the token is in {TOKEN_VARIABLE}, or a scheduler on this "
+           "machine has made its own"),
     f.Flag("admin-ca-file", f.text, "", "the cluster's CA certificate, for schedulers "
            "with -admin-tls"),
     *(f.flags_of(MasterFields)[name] for name in ZOOKEEPER_TLS),

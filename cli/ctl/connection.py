@@ -20,7 +20,8 @@ from .named_cluster import require_names, required_names
 from .output import Output
 
 NO_TOKEN = Token(
-    missing_error=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}"
+    missing_error=f"this command needs the token: set -token-file=FILE or {TOKEN_VARIABLE}",
+    may_find=True,
 )
 
 

@@ -12,9 +12,11 @@ from etcdmesos.adapters.http.own_address import address_towards_any
 from etcdmesos.cli import config_file, scheduler_flags
 from etcdmesos.cli.flags import cleaned_variables, from_environment, parse_settings
 from etcdmesos.cli.settings import FlagValues, Setting
-from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
+from etcdmesos.config.default_places import default_record_url
+from etcdmesos.config.master import MasterConfig, framework_name, master_hosts, zookeeper_url
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracket_ipv6
+from etcdmesos.flags import to_config
 
 from . import FLAGS, TOKEN_VARIABLE
 from .definition import Command
@@ -93,11 +95,12 @@ def _credentials(scheduler: FlagValues) -> Iterator[tuple[str, Setting]]:
 
 def _admin_setting(scheduler: FlagValues) -> dict[str, Setting]:
     """Return the setting -admin: the cluster's path in ZooKeeper, or its scheduler's address."""
-    url = scheduler["zk_framework_persist"]
+    url, source = scheduler["zk_framework_persist"], "zk-framework-persist"
     settings = scheduler.settings
+    if not url and scheduler["master"].startswith("zk://"):
+        url, source = default_record_url(to_config(MasterConfig, scheduler)), "master"
     if zookeeper_url("zk-framework-persist", url):
         framework = framework_name(scheduler["cluster_name"], scheduler["framework_name"])
-        source = "zk-framework-persist"
         admin = f"{url.rstrip('/')}/{framework}"
     else:
         sources = ("advertise-address", "address", "admin-port", "master")

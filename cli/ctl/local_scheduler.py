@@ -1,8 +1,8 @@
 """Finds this machine's scheduler for a command that has neither -admin nor -config.
 
 A scheduler listens on its address towards the master, which is seldom the default of -admin.  Only
-its address and its CA are used, never its token: a command that was meant for a trial cluster must
-not change a production cluster.
+its address and its CA are used, never its -admin-token-file: a command that was meant for a trial
+cluster must not change a production cluster.
 """
 
 import os

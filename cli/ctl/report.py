@@ -23,6 +23,7 @@ from etcdmesos.client.backups import list_backups
 from etcdmesos.client.diagnostics import Files, json_text
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.client.location import RepositoryConfig
+from etcdmesos.config.default_places import default_record_url
 from etcdmesos.config.master import NAME, MasterConfig
 from etcdmesos.config.secrets import SECRET_FILE_SUFFIXES
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -133,9 +134,11 @@ def _add_without_scheduler(contents: _Contents, client: Client, settings: Settin
         if not _text(settings, "master"):
             raise BadUsage("the master is unknown: set -config to the scheduler's file")
         contents.add(diagnostics.from_mesos(_config(MasterConfig, settings)))
-    if store_url := f.address(_text(settings, "zk-framework-persist")):
+    if (url := f.address(_text(settings, "zk-framework-persist"))) or _text(settings, "master"):
         with contents.reading("record.json"):
-            contents.add(diagnostics.from_store(_config(MasterConfig, settings), store_url))
+            config = _config(MasterConfig, settings)
+            url = url or default_record_url(config, _text(settings, "state-dir"))
+            contents.add(diagnostics.from_store(config, url))
     if _text(settings, "backup-url"):
         with contents.reading("backups.json"):
             backups = list_backups(client.connection, _config(RepositoryConfig, settings))

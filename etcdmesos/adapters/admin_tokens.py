@@ -1,9 +1,5 @@
-"""Reads and creates the tokens that the admin interface requires before it changes anything.
+"""Reads and creates the tokens that the admin interface requires before it changes anything."""
 
-The operator creates them, because all schedulers of a cluster share them.
-"""
-
-import os
 import re
 import secrets
 from collections.abc import ItemsView, Iterator, Mapping
@@ -12,6 +8,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.secret_file import COMMENT, SecretFile, read_secret
 from etcdmesos.errors import BadUsage
+from etcdmesos.statemachine.file_sync import creating
 
 MIN_TOKEN_LENGTH = 16
 """The minimum number of characters, because a shorter token can be guessed."""
@@ -111,8 +108,9 @@ def new_token() -> str:
     return secrets.token_urlsafe(32)
 
 
-def make_token(path: Path) -> None:
-    """Write a new token to the file `path`, which only its owner may read."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-    with os.fdopen(descriptor, "w") as file:
-        file.write(new_token() + "\n")
+def make_token(path: Path, suffix: str = "") -> str:
+    """Write a new token to the file `path`, which only its owner may read, and return it."""
+    token = new_token() + suffix
+    with creating(path, 0o600) as file:
+        file.write(f"{token}\n".encode())
+    return token

@@ -26,11 +26,14 @@ from etcdmesos.adapters.http.client import (
     request,
 )
 from etcdmesos.adapters.http.connecting import is_silent, silent_last
+from etcdmesos.adapters.own_token import read_own_token
 from etcdmesos.client.errors import AnswerLost, InvalidRequest, NoAnswer, Refused
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.untrusted_text import printable
 
 SECONDS = 15.0
 """The timeout for one response.  It is a little longer than a scheduler may take for a POST."""
@@ -107,12 +110,14 @@ class Token:
     """The setting that the token came from."""
     missing_error: str = "this request needs the token: set token or token_file in ClientConfig"
     """The error for a request that needs the token and has none."""
+    may_find: bool = False
+    """Whether to use the token that a scheduler on this machine has made for itself."""
 
     def headers(self) -> dict[str, str]:
         return {"Authorization": f"Bearer {self.text}"} if self.text else {}
 
 
-NO_TOKEN = Token()
+NO_TOKEN = Token(may_find=True)
 
 
 class Connection:
@@ -151,9 +156,10 @@ class Connection:
 
         `with_token` sends the token if there is one.  `seconds` is the timeout; 0 means SECONDS.
         """
-        address, _ = self._find_scheduler()
+        address, stats = self._find_scheduler()
         path = f"/v1/{path}"
-        headers = self._token.headers() if with_token else None
+        address, token = self._token_for(address, stats) if with_token else (address, NO_TOKEN)
+        headers = token.headers()
         response = self._request(address, path, headers=headers, seconds=seconds)
         return self._decode(address, path, *response)
 
@@ -168,13 +174,36 @@ class Connection:
     def require_token(self) -> None:
         """Raise BadUsage if there is no token."""
         if not self._token.text:
+            self._authorized(self.await_takeover)
+
+    def _authorized(
+        self, find: Callable[[], tuple[str, dict[str, Any]]]
+    ) -> tuple[str, dict[str, Any], dict[str, str]]:
+        """Return a scheduler's address, its /stats and the token's headers.  Raises BadUsage."""
+        if not (self._token.text or self._token.may_find):
             raise BadUsage(self._token.missing_error)
+        address, stats = find()
+        address, token = self._token_for(address, stats)
+        if not token.text:
+            raise BadUsage(token.missing_error)
+        return address, stats, token.headers()
+
+    def _token_for(self, address: str, stats: Document) -> tuple[str, Token]:
+        """Return the address at which to send a token to this scheduler, and that token."""
+        match stats.get("own_token"):
+            case {"file": str(file), "host": str(host)} if self._token.may_find:
+                url = urlsplit(self._url(address))
+                ip, port = host_names.addresses(url.hostname or "", url.port or 0)[0][-1][:2]
+                where = printable(f"{file} on {host}")
+                error = f"{self._token.missing_error}; the scheduler's token is in {where}"
+                # Without TLS, nothing else keeps the name from leading to another host next time.
+                address = address if url.scheme == HTTPS else f"{bracket_ipv6(ip)}:{port}"
+                return address, Token(read_own_token(file, ip, port), missing_error=error)
+        return address, self._token
 
     def download(self, path: str, seconds: float) -> Iterator[bytes]:
         """Yield the blocks of a file below /v1.  Raises BadUsage without a token."""
-        self.require_token()
-        address, _ = self._find_scheduler()
-        headers = self._token.headers()
+        address, _, headers = self._authorized(self._find_scheduler)
         url, limits = f"{self._url(address)}/v1/{path}", Limits(total=seconds, idle=4 * SECONDS)
         try:
             with request(
@@ -203,11 +232,10 @@ class Connection:
 
     def submit(self, operation: str, fields: Document, seconds: float = 0.0) -> Accepted:
         """Request an operation, and return the response.  Raises BadUsage without a token."""
-        self.require_token()
-        address, stats = self.await_takeover()
+        address, stats, headers = self._authorized(self.await_takeover)
         if stats["role"] != LEADER:
             raise Refused(f"{address} is not the active scheduler: {stats['why']}")
-        headers = {**self._token.headers(), "Content-Type": "application/json"}
+        headers = {**headers, "Content-Type": "application/json"}
         path = f"/v1/operations/{operation}"
         try:
             response = self._request(address, path, fields, headers, seconds)
@@ -357,9 +385,10 @@ class Connection:
     def _decode(self, address: str, path: str, status: int, body: bytes) -> Any:
         """Return the JSON body of a successful response, or else raise Refused or NoAnswer."""
         if status == http.client.UNAUTHORIZED and self._token.text:
+            _, mark, where = _error_detail(body).partition("; ")
+            other = "token of this scheduler" if where else "-admin-token-file of the scheduler"
             raise Refused(
-                f"the token is wrong: {self._token.origin} does not match the "
-                "-admin-token-file of the scheduler"
+                f"the token is wrong: {self._token.origin} does not match the {other}{mark}{where}"
             )
         if detail := _error_detail(body):
             if status == http.client.BAD_REQUEST:

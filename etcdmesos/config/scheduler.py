@@ -40,7 +40,12 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     # fmt: off
     zk_framework_persist: str = f.setting(f.address, "",
         "where to store the record: zk://host:port,host:port/path, or file:///path on a single "
-        "machine", unset="in memory only", show=masked_repr)
+        "machine", unset="beside the znode of a zk:// master, or else in -state-dir",
+        show=masked_repr)
+    state_dir: str = f.setting(f.text, "",
+        "folder for this cluster's files on this machine: the scheduler's own admin token, a note "
+        "that prevents an empty start after the record is lost, and the record with a host:port "
+        "master", unset="a folder in $STATE_DIRECTORY or ~/.local/state/etcd-mesos")
 
     # Mesos
     mesos_role: str = f.setting(syntax.role, "*", "role to receive offers for")
@@ -121,7 +126,8 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
         "port of the admin HTTP interface; 0 picks a free port", limit=f.PORT)
     admin_token_file: str = f.setting(f.text, "",
         "file with the token that authorizes changes through the admin interface, or with one "
-        "name:token line per operator; without this file, all changes are rejected")
+        "name:token line per operator",
+        unset="a new token at each start, which etcd-mesos-ctl finds on this machine")
     admin_tls: bool = f.setting(f.boolean, False,
         "serve the admin interface over HTTPS, with a certificate signed by the CA in "
         "-ca-cert-file")
@@ -131,8 +137,8 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     # Programs that agents fetch
     artifact_dir: str = f.setting(f.text, "",
         "folder in which to keep the programs that members ran before a rollout, so that "
-        "etcd-mesos-ctl rollout undo can restore them.  A note there also prevents an empty start "
-        "after the record is lost", unset="none are kept")
+        "etcd-mesos-ctl rollout undo can restore them.  It also takes the note of -state-dir",
+        unset="none are kept")
     etcd_bin: str = f.setting(f.text, "",
         "path to etcd", unset="next to this program, then on PATH")
     etcdctl_bin: str = f.setting(f.text, "", "path to etcdctl", unset="next to etcd, then on PATH")

@@ -13,6 +13,7 @@ from attrs import evolve, field, frozen
 from etcdmesos.adapters.admin_tokens import TokenFile
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.own_token import OwnToken
 from etcdmesos.adapters.secret_file import read_user
 from etcdmesos.adapters.zookeeper.client import ZooKeeperUrl
 from etcdmesos.cluster.state.cluster_config import DEFAULT_SIZE
@@ -135,7 +136,7 @@ def _tls_settings(config: SchedulerConfig) -> TlsSettings | None:
 def read_admin_tokens(config: SchedulerConfig) -> Mapping[str, str]:
     """Return the tokens by operator name.  Raises BadUsage."""
     path = config.admin_token_file
-    return TokenFile("admin-token-file", path) if path else {}
+    return TokenFile("admin-token-file", path) if path else OwnToken()
 
 
 def read_etcd_user(config: SchedulerConfig) -> EtcdUser | None:

@@ -96,17 +96,12 @@ def _etcd_option_warnings(config: SchedulerConfig) -> Iterator[str]:
 
 
 def _record_warnings(config: SchedulerConfig) -> Iterator[str]:
-    """Yield a warning if the scheduler's state (the record) is unprotected or only in memory."""
+    """Yield a warning if the scheduler's state (the record) is unprotected."""
     url = zookeeper_url("zk-framework-persist", config.zk_framework_persist)
     if url is not None and not (url.user or config.zk_authentication_file):
         yield (
             "no -zk-authentication-file: any client that can reach ZooKeeper can overwrite the "
             "record of this cluster"
-        )
-    if not config.zk_framework_persist:
-        yield (
-            "no -zk-framework-persist: the record is in memory only, and a restart of this "
-            "scheduler orphans its tasks"
         )
 
 

@@ -44,8 +44,8 @@ def check_secrets(config: SchedulerConfig) -> str:
     """Check that the etcd user's login and the admin token can be read, and return a summary."""
     read_etcd_user(config)
     if not read_admin_tokens(config):
-        log.warning("the scheduler will reject all commands: set -admin-token-file")
-    elif os.geteuid() == 0 and os.stat(config.admin_token_file).st_uid != 0:
+        return "the scheduler makes its own admin token"
+    if os.geteuid() == 0 and os.stat(config.admin_token_file).st_uid != 0:
         log.warning(
             "root can read and write every file: run this check as the owner of %s",
             config.admin_token_file,

@@ -53,6 +53,7 @@ from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.applied_settings import in_effect
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.config.certificates import Certificates
+from etcdmesos.config.default_places import with_default_places
 from etcdmesos.config.master import MasterAccess, zookeeper_url
 from etcdmesos.config.programs import find_etcd
 from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
@@ -109,7 +110,8 @@ def preflight(
         yield Result("settings", Outcome.FAILED, str(error), f"{_FIX_SETTING}; all checks need it")
         return
     with ExitStack() as resources:
-        run = _Preflight(config, resources, size_error, values["log_dir"], flag_warnings(config))
+        warnings, config = flag_warnings(config), with_default_places(config)
+        run = _Preflight(config, resources, size_error, values["log_dir"], warnings)
         folder = Path(values["config"] or config.ca_cert_file).absolute().parent
         yield from run_checks(run.checks(folder), seconds)
 
@@ -281,9 +283,6 @@ class _Preflight:
                 self._record = store.load()
                 store.try_writing()
                 return f"ZooKeeper lets this scheduler read and write {url.path}/{name}"
-            if not store_url:
-                log.warning("a restart would lose the record: set -zk-framework-persist")
-                return ""
             folder = directory_of(store_url) / name
             machine_checks.require_writable("zk-framework-persist", folder)
             self._notes = FileHistory(folder.parent, name, endings.FOLDER)
@@ -402,11 +401,10 @@ class _Preflight:
         state_folder = config.artifact_dir
         if not state_folder and any(folder.glob("etcd-mesos-scheduler-*.service")):
             state_folder = systemd.default_artifact_dir(config.cluster_name)
-        local_notes = notes_in_state_folder(state_folder, config.framework)
-        if (notes := self._notes or local_notes) is None:
-            return model
-        served = ClusterTraces(notes, local_notes if self._notes else None).peek()
-        ended = endings.ended_origins(notes)
+        local_notes = notes_in_state_folder(state_folder or config.state_dir, config.framework)
+        assert self._notes is not None  # from the check of the record
+        served = ClusterTraces(self._notes, local_notes).peek()
+        ended = endings.ended_origins(self._notes)
         view = evolve(model.endings, served_origins=served, ended_origins=ended)
         return evolve(model, endings=view)
 

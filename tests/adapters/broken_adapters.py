@@ -7,10 +7,10 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups.target import NotThere, TargetFailed
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
-from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.contracts.backup_target import BackupTargetContract
 from etcdmesos.contracts.record_store import RecordStoreContract
 from etcdmesos.errors import RecordUnreadable
+from tests.support.memory_store import MemoryBackend, MemoryStore
 
 
 class LastWriterWins(MemoryStore):

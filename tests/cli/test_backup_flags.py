@@ -14,6 +14,7 @@ from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.target import source_access, target_access
 from etcdmesos.errors import BadUsage
 from tests.cli.scheduler_setups import config_of, setup_of
+from tests.support.admin_stand import scheduler
 
 NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 ARTIFACTS = Artifacts(executor_uri="", etcd_uri="", etcd_sha256="")
@@ -90,7 +91,6 @@ def test_invalid_backup_flags_are_refused_without_showing_secrets(
     ("arguments", "error"),
     [
         (["backup", "burn"], "must be one of list, now, verify, fetch"),
-        (["backup", "now"], "this command needs the token"),
         (["backup", "verify", "-backup-url=file:///x", "-backup=y"], "is not the name of a backup"),
         (["backup", "verify", "-backup-url=file:///x", "y"], "is not the name of a backup"),
         (["backup", "list", "y"], "backup list y: takes no name"),
@@ -104,18 +104,22 @@ def test_invalid_backup_flags_are_refused_without_showing_secrets(
         (["restore", "-key=a", "-over-living"], "-key cannot be used with -over-living"),
         (["restore", "-key=a", "-skip-leased", "-overwrite-leased"], "set only one of -skip-"),
         (["restore", "-prefix=/a/", "-over-living"], "cannot be used with -over-living or -older"),
-        (["restore", "-over-living"], "this command needs the token"),
         (["lost-writes", "-put-back"], "-put-back requires -key, -prefix or -all"),
         (["lost-writes", "-all", "-key=a"], "set only one of"),
         (["lost-writes", "-overwrite"], "-overwrite requires -put-back"),
         (["lost-writes", "-snapshot=x"], "-snapshot requires the name"),
-        (["release", "etcd-2"], "this command needs the token"),
     ],
 )
 def test_invalid_backup_and_restore_commands_are_refused(arguments: list[str], error: str) -> None:
     with pytest.raises(BadUsage) as caught:
         ctl.run(arguments, {})
     assert error in str(caught.value)
+
+
+@pytest.mark.parametrize("command", ["backup now", "restore -over-living", "release etcd-2"])
+def test_backup_and_restore_commands_need_the_token(command: str) -> None:
+    with scheduler() as active, pytest.raises(BadUsage, match="this command needs the token"):
+        ctl.run([*command.split(), f"-admin={active.address}"], {})
 
 
 def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:

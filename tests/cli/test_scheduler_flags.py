@@ -512,12 +512,6 @@ def test_an_even_cluster_size_is_accepted_with_a_warning() -> None:
     assert warnings(parse("-cluster-size=5", "-zk-framework-persist=file:///x")) == []
 
 
-def test_keeping_scheduler_state_only_in_memory_gets_one_warning() -> None:
-    """Without a stored record, a restart orphans the tasks."""
-    (line,) = warnings(parse())
-    assert "-zk-framework-persist" in line
-
-
 def test_flags_can_come_from_the_environment() -> None:
     parsed = flags.parse(
         [],

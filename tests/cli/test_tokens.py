@@ -69,12 +69,12 @@ def test_a_token_can_be_replaced_without_a_restart(tmp_path: Path) -> None:
         (f"bob:{OTHER_TOKEN}", [401, 200]),
         (f"bob:{OTHER_TOKEN}\ncarol:short", [401, 200]),
         (f"#alice:{TOKEN}\nbob:{OTHER_TOKEN}\nmistake", [401, 200]),
-        (f"#alice:{TOKEN}\n#bob:{OTHER_TOKEN}", [403, 403]),
-        (f"#alice:{TOKEN}", [403, 403]),
-        ("", [403, 403]),
-        (Path.mkdir, [403, 403]),
-        (os.mkfifo, [403, 403]),
-        (Path.exists, [403, 403]),  # it stays missing
+        (f"#alice:{TOKEN}\n#bob:{OTHER_TOKEN}", [401, 401]),
+        (f"#alice:{TOKEN}", [401, 401]),
+        ("", [401, 401]),
+        (Path.mkdir, [401, 401]),
+        (os.mkfifo, [401, 401]),
+        (Path.exists, [401, 401]),  # it stays missing
     ],
 )
 def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_missing(
@@ -82,8 +82,8 @@ def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_mis
 ) -> None:
     """alice's token is removed, and `statuses` are the responses to alice and to bob.
 
-    `content` is the file's new text, or a function that creates something else at its path. 403
-    means that no valid token is left.  The repaired file works without a restart.
+    `content` is the file's new text, or a function that creates something else at its path.  The
+    repaired file works without a restart.
     """
     link, valid, edited = (tmp_path / name for name in ("tokens", "valid", "edited"))
     valid.write_text(f"alice:{TOKEN}\nbob:{OTHER_TOKEN}")
@@ -103,7 +103,7 @@ def test_a_removed_token_is_refused_even_if_the_token_file_is_now_invalid_or_mis
             link.unlink()
             link.symlink_to(target)
             assert [status(TOKEN), status(OTHER_TOKEN)] == expected
-            assert {status(""), status(f"#alice:{TOKEN}")} <= {401, 403}
+            assert {status(""), status(f"#alice:{TOKEN}")} == {401}
 
 
 def test_a_token_file_that_becomes_invalid_is_logged_once(

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from attrs import evolve, fields_dict
 
-from etcdmesos.adapters.stores.memory import MemoryStore
 from etcdmesos.cli import scheduler_flags
 from etcdmesos.cluster.state.commands import Subscribe
 from etcdmesos.cluster.state.events import FrameworkRefused
@@ -19,6 +18,7 @@ from etcdmesos.flags import to_config
 from examples.lock_election import LockElection
 from tests.end_to_end.stand import get
 from tests.support.free_ports import free_port
+from tests.support.memory_store import MemoryStore
 from tests.support.pages import blocks
 from tests.support.process_state import leaves_no_trace
 from tests.support.real_etcd import VERSIONS, binary

@@ -185,8 +185,15 @@ def test_ctl_uninstall_removes_the_framework_without_a_scheduler_restart(tmp_pat
         assert not stand.record_file.exists()
 
 
+def assert_only_notes_for_state_folders(client: Any) -> None:
+    """These empty znodes cancel the notes in the state folders of other schedulers."""
+    assert client.get_children("/etcd/etcd-mycluster") == ["endings"]
+    notes = client.get_children("/etcd/etcd-mycluster/endings")
+    assert {note.rpartition("-")[2] for note in notes} == {"copied"}
+
+
 @pytest.mark.long
-def test_uninstall_leaves_nothing_in_zookeeper(tmp_path: Path) -> None:
+def test_uninstall_leaves_only_empty_notes_in_zookeeper(tmp_path: Path) -> None:
     with (
         zookeeper(1, tmp_path / "zookeeper") as servers,
         zookeeper_client(servers) as client,
@@ -201,7 +208,7 @@ def test_uninstall_leaves_nothing_in_zookeeper(tmp_path: Path) -> None:
             ).wait_for_exit()
             == 0
         )
-        assert client.get_children("/etcd") == []
+        assert_only_notes_for_state_folders(client)
         # With backups, a note stays until a scheduler can mark the end at the target.
         target = f"-backup-url=file://{tmp_path}/backups"
         # Each round starts a cluster, waits for its backup, and uninstalls it.  Only the second
@@ -214,4 +221,4 @@ def test_uninstall_leaves_nothing_in_zookeeper(tmp_path: Path) -> None:
                 stand, servers.url("/etcd"), "-uninstall=mycluster", *flags
             )
             assert last.wait_for_exit() == 0
-        assert client.get_children("/etcd") == []
+        assert_only_notes_for_state_folders(client)

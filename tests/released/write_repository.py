@@ -62,6 +62,7 @@ class Site:
             *("-sandbox-cpu-limit=0.5", "-sandbox-mem-limit=256", "-sandbox-disk-limit=1024"),
             *(f"-zk-framework-persist=file://{self.work}/{framework}", "-artifact-port=0"),
             *(f"-backup-url=file://{self.work}/store", f"-backup-public-key={self.key.public}"),
+            f"-artifact-dir={self.work}/programs",  # or its note would be in the home folder
             f"-backup-private-key-file={self.key.saved(self.work / 'key')}",
             *flags,
         )

@@ -152,14 +152,14 @@ def test_the_report_on_a_zone_outage_assumes_that_the_zone_does_not_come_back():
     assert result.advice.flags == "-zones=4"
 
 
-def test_without_zookeeper_a_power_cut_requires_manual_recovery():
-    """Without -zk-framework-persist, the record dies with the scheduler."""
-    result = survival_of("power-cut", auto_reseed=False, **FEW_PROBES)
-    assert result.operator_actions == ("-rebuild-record",)
-    assert result.advice.flags == "-zk-framework-persist=URL"
+@pytest.mark.parametrize("master", ["zk://zk1:2181/mesos", "mesos1:5050"])
+def test_the_record_in_its_default_place_survives_a_power_cut(master):
+    config = SchedulerConfig(master=master, auto_reseed=False, **FEW_PROBES)
+    result = survival_report(config, failures=["power-cut"], seeds=1, advise=False)["power-cut"]
+    assert not result.operator_actions
     # The simulated power cut keeps a majority's machines off for 24 minutes.
-    assert result.advice.effects.seconds_without_writes == pytest.approx(24 * 60, abs=30)
-    assert result.advice.effects.lost_writes == 0
+    assert result.seconds_without_writes == pytest.approx(24 * 60, abs=30)
+    assert result.lost_writes == 0
 
 
 def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
@@ -203,7 +203,7 @@ def test_following_all_advice_gives_the_promised_results():
     """Each piece of advice predicts its `effects`.  A report with both changes must match them."""
 
     def report(advise, **settings):
-        config = SchedulerConfig(master="mesos1:5050", probe_interval_seconds=15, **settings)
+        config = SchedulerConfig(master="zk://zk1/mesos", probe_interval_seconds=15, **settings)
         return survival_report(config, failures=["majority", "partition"], seeds=1, advise=advise)
 
     advice = {

@@ -13,7 +13,6 @@ from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.step_log import step_log
 from etcdmesos.adapters.http.server import HttpServer
-from etcdmesos.adapters.stores.memory import MemoryStore
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.events import Event, LeaderSeen, StopAsked, TimerFired
 from etcdmesos.cluster.state.model import Model
@@ -21,6 +20,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Step
 from tests.cluster import make
+from tests.support.memory_store import MemoryStore
 
 TOKEN = "correct-horse-battery-staple"
 TOKENS = {"alice": TOKEN, "bob": "incorrect-horse-battery-staple"}

@@ -17,6 +17,7 @@ from etcdmesos.adapters.mesos.sandbox_reading import (
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.member_logs import find_log_task
+from etcdmesos.cluster.status.v1 import security_json
 from etcdmesos.mesos.master_state import virtual_sandbox_path
 
 MAX_CONCURRENT_READS = 8
@@ -32,7 +33,7 @@ class MemberLogs:
 
     sandboxes: Sandboxes
     requires_token: bool
-    """True if the scheduler authenticates to Mesos, which may then show it non-public files."""
+    """True if the scheduler has credentials for Mesos or etcd, so it sees what others may not."""
     _read_slots: threading.Semaphore = Factory(lambda: threading.Semaphore(MAX_CONCURRENT_READS))
 
     def log_as_json(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> dict[str, Any]:
@@ -41,8 +42,7 @@ class MemberLogs:
         In the query, `of` selects the process, `before=true` the member's previous task, and
         `offset` the first byte.
         """
-        if self.requires_token:
-            authenticate(request, tokens, "logs are not shown")
+        self._authorize(request, snapshot, tokens)
         query = request.query_params
         if not (member := query.get("member", "")):
             raise Refused(400, "'member' is missing: add it, as in ?member=etcd-1")
@@ -60,8 +60,7 @@ class MemberLogs:
 
     def logs_as_text(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> str:
         """Return the last lines of both logs of the query's `member` as text.  Raises Refused."""
-        if self.requires_token:
-            authenticate(request, tokens, "logs are not shown")
+        self._authorize(request, snapshot, tokens)
         member = request.query_params.get("member", "")
         sections = []
         for process, file in LOG_FILES.items():
@@ -71,6 +70,15 @@ class MemberLogs:
                 text = f"{error}\n"
             sections.append(f"{file} of the {process}:\n\n{text}")
         return "\n\n".join(sections)
+
+    def _authorize(self, request: Request, snapshot: Snapshot, tokens: Tokens) -> None:
+        """Require the token, unless any client is known to see the keys, whose names etcd logs."""
+        model, _now = snapshot()
+        security = security_json(model)
+        users = security["authentication"]
+        may_have_users = model.record.served if users is None else users
+        if self.requires_token or security["tls"] != "off" or may_have_users:
+            authenticate(request, tokens)
 
     def _read(
         self,

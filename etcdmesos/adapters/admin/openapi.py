@@ -10,7 +10,6 @@ from etcdmesos.statemachine.strict_yaml import load
 PROBLEMS = {
     "400": "The request is not valid",
     "401": "The token is missing or wrong",
-    "403": "This scheduler has no token, so it rejects all commands",
     "409": "Refused: `detail` says why",
     "413": "The request is too long",
     "504": "No answer yet: /v1/status shows the result",
@@ -56,7 +55,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
     if operation.dry_run is None:
         return
     needs_token = has_new_settings(operation.event_type)
-    problems = ("400", "401", "403") if needs_token else ("400",)
+    problems = ("400", "401") if needs_token else ("400",)
     query_parameters = [
         {
             "name": name,

@@ -43,7 +43,6 @@ paths:
             application/octet-stream:
               schema: {type: string, format: binary}
         "401": {$ref: "#/components/responses/Problem"}
-        "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
         "502": {$ref: "#/components/responses/Problem"}
@@ -76,7 +75,6 @@ paths:
                 required: [backup, revision, overwritten, created, deleted, lines]
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
-        "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "409": {$ref: "#/components/responses/Problem"}
         "502": {$ref: "#/components/responses/Problem"}
@@ -87,7 +85,8 @@ paths:
       summary: The end of a member's log
       operationId: logs
       description: >
-        Read from its agent on request.  If the scheduler has credentials for Mesos, the token is needed.
+        Read from its agent on request.  The token is needed if the members may use TLS or users,
+        or the scheduler has credentials for Mesos.
       security: [{}, {token: []}]
       parameters:
         - {name: member, in: query, required: true, schema: {type: string, minLength: 1}}
@@ -117,7 +116,6 @@ paths:
                 required: [task, text, end]
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
-        "403": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}
         "502": {$ref: "#/components/responses/Problem"}
         "503": {$ref: "#/components/responses/Problem"}
@@ -297,7 +295,6 @@ paths:
                   record: {type: object}
                 required: [version, record]
         "401": {$ref: "#/components/responses/Problem"}
-        "403": {$ref: "#/components/responses/Problem"}
   /v1/targets:
     get:
       summary: The members' metrics endpoints, for Prometheus' http_sd_configs
@@ -346,7 +343,6 @@ paths:
                   name: {type: string}
                 required: [name]
         "401": {$ref: "#/components/responses/Problem"}
-        "403": {$ref: "#/components/responses/Problem"}
   /v1/operations:
     get:
       summary: The operations that can be requested
@@ -375,7 +371,7 @@ components:
     token:
       type: http
       scheme: bearer
-      description: The content of -admin-token-file
+      description: A token from -admin-token-file, or the scheduler's own, whose file a 401 names
   parameters:
     After:
       name: after

@@ -18,6 +18,7 @@ from etcdmesos.adapters.admin.operations import ANSWER_SECONDS, OPERATIONS, Oper
 from etcdmesos.adapters.backups.repository import file_url_path
 from etcdmesos.adapters.http.server import Text
 from etcdmesos.adapters.os_errors import exists
+from etcdmesos.adapters.own_token import OwnToken
 from etcdmesos.backups.source import LATEST, redact_source
 from etcdmesos.cluster.restore.permission import parse_backup_source
 from etcdmesos.cluster.state.commands import AnswerOperator
@@ -48,8 +49,7 @@ Tokens = Mapping[str, str]
 def post_routes(snapshot: Snapshot, operator: Operator, tokens: Tokens) -> list[Route]:
     """Return a POST route for each operation, and a route that rejects all other writes.
 
-    The application must handle Refused with `refusal_response`.  Without `tokens`, every request is
-    refused.
+    The application must handle Refused with `refusal_response`.
     """
 
     def reject_write(_: Request) -> Response:
@@ -154,30 +154,25 @@ def _refuse_if_standing_by(snapshot: Snapshot) -> None:
         raise Refused(409, describe_standby(model))
 
 
-def authenticate(
-    request: Request, tokens: Tokens, refused: str = "nothing can be changed over HTTP"
-) -> str:
-    """Return the name of the operator whose bearer token the request carries, or raise Refused.
-
-    `refused` starts the error message if no token is configured.
-    """
-    valid = tokens.items()
-    if not valid:
-        advice = (
-            "start the scheduler with -admin-token-file=FILE, and send the token from that file; "
-            "if the flag is already set, see the scheduler's log for the file's error"
-        )
-        raise Refused(403, f"{refused}, because no token is set: {advice}")
+def authenticate(request: Request, tokens: Tokens) -> str:
+    """Return the name of the operator whose bearer token the request carries, or raise Refused."""
     scheme, _, presented = request.headers.get("Authorization", "").partition(" ")
     matching_names = [
-        name for name, token in valid if _token_matches(presented.strip(), name, token)
+        name for name, token in tokens.items() if _token_matches(presented.strip(), name, token)
     ]
     if not (scheme.lower() == "bearer" and matching_names):
         error = (
             "the token is wrong" if presented else "a token is needed: Authorization: Bearer TOKEN"
         )
+        if place := token_place(tokens):
+            error += f"; the scheduler's token is in {place['file']} on {place['host']}"
         raise Refused(401, error, {"WWW-Authenticate": "Bearer"})
     return matching_names[0]
+
+
+def token_place(tokens: Tokens) -> Mapping[str, str] | None:
+    """Return where the scheduler keeps its token, if it has made that itself."""
+    return tokens.place if isinstance(tokens, OwnToken) else None
 
 
 def _token_matches(presented: str, name: str, token: str) -> bool:

@@ -214,7 +214,7 @@ def admin_app(
 ) -> Starlette:
     """Return the ASGI application that serves what `snapshot` returns at each request.
 
-    POST requests go to `operator` and need one of `tokens`; with no tokens, all are rejected.
+    POST requests go to `operator` and need one of `tokens`.
     `phases` lists all phases of a cluster.  With `tls_identity`, schedulers use HTTPS.
     `stalled_seconds` is how long the scheduler's loop has not looked for events.  Without `logs`,
     members' logs are not served.  `measured` returns the body of GET /v1/measurements.  Without
@@ -269,7 +269,7 @@ def admin_app(
             Route("/", dashboard),
             Route("/dashboard/{name}", dashboard_file),
             Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).handle_request),
-            Route("/stats", StatsRoute(snapshot, proxies).handle_request),
+            Route("/stats", StatsRoute(snapshot, proxies, tokens).handle_request),
             Route("/members", members),
             Route("/healthz", healthz),
             Route("/livez", livez),

@@ -5,7 +5,7 @@ import math
 from starlette.requests import Request
 from starlette.responses import Response
 
-from etcdmesos.adapters.admin.posts import Snapshot
+from etcdmesos.adapters.admin.posts import Snapshot, Tokens, token_place
 from etcdmesos.adapters.admin.proxy_connections import ProxyConnections
 from etcdmesos.adapters.admin.recent_proxies import RecentProxies
 from etcdmesos.adapters.http.server import Text, json_line
@@ -26,7 +26,8 @@ _NO_ROOM = (
 class StatsRoute:
     """Answers in the server's loop, so that a request needs no thread."""
 
-    def __init__(self, snapshot: Snapshot, proxies: RecentProxies) -> None:
+    def __init__(self, snapshot: Snapshot, proxies: RecentProxies, tokens: Tokens) -> None:
+        self._tokens = tokens
         self._snapshot = snapshot
         self._proxies = proxies
         self._connections = ProxyConnections()
@@ -48,6 +49,8 @@ class StatsRoute:
 
     def _build(self, model: Model, now: float) -> None:
         stats = report.stats(model, now)
+        if place := token_place(self._tokens):
+            stats["own_token"] = place
         announces_transfer = stats["leader_transfer_in_seconds"] is not None
         seconds = _SHARED_SECONDS_BEFORE_TRANSFER if announces_transfer else _SHARED_SECONDS
         self._body, self._model = json_line(stats).encode(), model

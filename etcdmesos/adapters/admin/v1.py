@@ -124,7 +124,7 @@ def v1_app(
 
     def get_leftover_snapshot(request: Request) -> Response:
         """Serve the etcd snapshot that an agent still keeps of a former member."""
-        authenticate(request, tokens, "the data of former members is not shown")
+        authenticate(request, tokens)
         if logs is None:
             raise Refused(404, "this scheduler does not serve sandboxes")
         model, _now = snapshot()
@@ -132,7 +132,7 @@ def v1_app(
 
     def get_leased_keys(request: Request) -> Response:
         """Serve a preview of how a restore would change the keys that have leases."""
-        authenticate(request, tokens, "keys are not shown")
+        authenticate(request, tokens)
         restore = _query_parameters(
             request, next(entry for entry in OPERATIONS if entry.name == "restore")
         )
@@ -144,7 +144,7 @@ def v1_app(
         return Json({"name": authenticate(request, tokens)})
 
     def get_record(request: Request) -> Response:
-        authenticate(request, tokens, "the record is not shown")
+        authenticate(request, tokens)
         return Json(v1.record(*snapshot()))
 
     def get_export(_: Request) -> Response:
@@ -235,7 +235,7 @@ def _operation_routes(
             try:
                 if has_new_settings(operation.event_type):
                     # The check runs an etcd on this machine, with options from the request.
-                    authenticate(request, tokens, "settings cannot be tested")
+                    authenticate(request, tokens)
                     if "settings" in params:
                         params["settings"] = json_object(params["settings"], "'settings'")
                     checked = operator.check_settings(operation.event_type, params)

@@ -21,7 +21,7 @@ from etcdmesos.adapters.zookeeper.client import (
     describe_zk_error,
 )
 from etcdmesos.errors import StoreUnavailable
-from etcdmesos.statemachine.file_sync import replacing, sync
+from etcdmesos.statemachine.file_sync import make_folder, replacing, sync
 
 
 class HistoryStore(Protocol):
@@ -56,8 +56,10 @@ def names_with_suffix(store: HistoryStore, suffix: str) -> frozenset[str]:
 class FileHistory:
     """A HistoryStore with one file per piece.  The first write creates the folder."""
 
-    def __init__(self, directory: Path, framework_name: str, folder: str = "history") -> None:
-        self._folder = directory / framework_name / folder
+    def __init__(
+        self, directory: Path, framework_name: str, folder: str = "history", parents: bool = False
+    ) -> None:
+        self._folder, self._creates_parents = directory / framework_name / folder, parents
 
     def names(self) -> list[str]:
         """Return the sorted names of the stored files, without unfinished writes (.new)."""
@@ -79,6 +81,8 @@ class FileHistory:
     def write(self, name: str, data: bytes) -> None:
         path = self._folder / name
         try:
+            if self._creates_parents:
+                make_folder(self._folder.parent, 0o700)
             if not self._folder.is_dir():
                 self._folder.mkdir(mode=0o700, exist_ok=True)
                 sync(self._folder.parent)

@@ -2,7 +2,7 @@
 
     <framework name>/endings/<origin>-served    beside the record, until the cluster is removed
     <framework name>/endings/<origin>-copied    beside the record: a state folder has had a copy
-    <-artifact-dir>/<framework name>/.served/<origin>    that copy
+    <folder>/<framework name>/.served/<origin>  that copy, in -artifact-dir or else -state-dir
 
 An uninstall cannot reach the state folders of other schedulers.  So it leaves `-copied` behind,
 which without `-served` tells them that their copies are obsolete.
@@ -20,10 +20,10 @@ log = get_logger(__name__)
 _SERVED, _COPIED = "-served", "-copied"
 
 
-def notes_in_state_folder(artifact_dir: str, framework_name: str) -> HistoryStore | None:
-    """Return the notes on this scheduler's machine, or None without -artifact-dir."""
+def notes_in_state_folder(folder: str, framework_name: str) -> HistoryStore | None:
+    """Return the notes on this scheduler's machine, or None without a `folder`."""
     # The dot keeps the folder from being deleted as an old set of programs.
-    return FileHistory(Path(artifact_dir), framework_name, ".served") if artifact_dir else None
+    return FileHistory(Path(folder), framework_name, ".served", parents=True) if folder else None
 
 
 class ClusterTraces:
@@ -67,9 +67,11 @@ class ClusterTraces:
         if self._local is None:
             return None
         try:
-            return frozenset(filter(is_origin, self._local.names()))
+            # A scheduler whose record was in memory has left its `shared` notes here.
+            names = (name.removesuffix(_SERVED) for name in self._local.names())
+            return frozenset(filter(is_origin, names))
         except StoreUnavailable as error:
-            log.warning("-artifact-dir: cannot read which clusters have served: %s", error)
+            log.warning("cannot read which clusters have served: %s", error)
             return None
 
     def _synchronize(self) -> None:
@@ -86,6 +88,7 @@ class ClusterTraces:
             for origin in served - local:
                 self._local.write(origin, b"")
             for origin in local - served:
+                self._local.remove(origin + _SERVED)
                 self._local.remove(origin)
         except StoreUnavailable as error:
-            log.warning("-artifact-dir: cannot note which clusters have served: %s", error)
+            log.warning("cannot note which clusters have served: %s", error)

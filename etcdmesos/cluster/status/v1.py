@@ -52,7 +52,7 @@ def status(model: Model, now: float, proxies: Sequence[SeenProxy] = ()) -> dict[
         "next": forecast_stats(model, now),
         "mark_gone": mark_gone_advice(model, now),
         "data_loss": _data_loss_json(model),
-        "security": _security_json(model),
+        "security": security_json(model),
         "schedulers": scheduler_list(model),
         "proxies": proxy_list(proxies, model.unix_time(now)),
         "phase": stats.pop("phase"),
@@ -74,7 +74,7 @@ def _data_loss_json(model: Model) -> dict[str, str] | None:
     return {"at": losses[-1].about["at"], "text": join_reasons(losses)} if losses else None
 
 
-def _security_json(model: Model) -> dict[str, Any]:
+def security_json(model: Model) -> dict[str, Any]:
     """Return whether the members enforce TLS and authentication.
 
     This may differ from the settings until a rollout.  `authentication` is None while it

@@ -13,8 +13,10 @@ from etcdmesos.adapters.admin.operations import CheckSettings, Operator
 from etcdmesos.adapters.admin.proxy_connections import refuses_handshake
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.step_log import step_log
+from etcdmesos.adapters.http.listen_socket import listen_ip_address
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.mesos.sandbox_reading import Sandboxes
+from etcdmesos.adapters.own_token import OwnToken
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.adapters.stores.history import HistoryStore
 from etcdmesos.cluster.state.model import Model
@@ -69,7 +71,7 @@ class AdminInterface:
             identity = admin_identity(authority, addresses.listen, addresses.advertised)
         operator = Operator(runtime.post, check_settings)
         runtime.attach(operator)
-        mesos_needs_login = bool(setup.master.credentials or config.mesos_cert_file)
+        logins = (setup.master.credentials, config.mesos_cert_file, setup.etcd_user)
         app = admin_app(
             self._model_and_time,
             operator,
@@ -78,7 +80,7 @@ class AdminInterface:
             phases,
             tls_identity=(lambda: identity) if identity else None,
             stalled_seconds=lambda: runtime.stalled_seconds,
-            logs=MemberLogs(sandboxes, requires_token=mesos_needs_login),
+            logs=MemberLogs(sandboxes, requires_token=any(logins) or bool(config.ca_cert_file)),
             measured=self._load_monitor.to_json,
             leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),
         )
@@ -91,6 +93,9 @@ class AdminInterface:
         )
         server.start()
         resources.callback(server.close)
+        if isinstance(tokens := setup.admin_tokens, OwnToken):
+            ip = listen_ip_address(addresses.listen)
+            tokens.create(config.state_dir, ip, server.port, resources)
         scheme = "https" if identity else "http"
         port = config.advertise_admin_port or server.port
         return f"{scheme}://{bracket_ipv6(addresses.advertised)}:{port}"

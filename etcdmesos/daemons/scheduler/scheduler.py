@@ -22,10 +22,12 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Artifacts, RunMode
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import OpenTarget
+from etcdmesos.config.default_places import with_default_places
 from etcdmesos.config.programs import find_programs
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_setup import SchedulerSetup
 from etcdmesos.config.scheduler_warnings import unencrypted_connections, warnings
+from etcdmesos.config.secrets import masked
 from etcdmesos.config.shared_settings import shared_settings
 from etcdmesos.daemons.adapter import Adapter, attach
 from etcdmesos.daemons.daemon import Daemon
@@ -73,6 +75,8 @@ class Scheduler(Daemon):
         super().__init__()
         self.admin_url = ""
         """The URL of the admin interface, once the scheduler has started."""
+        # A caller who stores the record also decides whether anything outlasts the scheduler.
+        config = with_default_places(config) if store is None else config
         self._setup = SchedulerSetup.read(config, backups)
         self._from_file = frozenset(from_file)
         self._store, self._election, self._mesos, self._etcd = store, election, mesos, etcd
@@ -142,6 +146,8 @@ class Scheduler(Daemon):
         resources.callback(self._admin.stop_recording)
         self._address_check = AddressCheck(addresses, detector, self.stop)
         log.info("started", extra={"version": VERSION, "admin": address, "master": master.master})
+        places = {"record": masked(config.zk_framework_persist), "state_dir": config.state_dir}
+        log.info("storage", extra=places)
         # This list is never empty, because agents always fetch the programs without TLS.
         log.info("without TLS", extra={"spoken_to": unencrypted_connections(config)})
         return runtime

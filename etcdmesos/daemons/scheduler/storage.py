@@ -8,7 +8,6 @@ from attrs import frozen
 from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
-from etcdmesos.adapters.stores.memory import MemoryStore
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
 from etcdmesos.adapters.zookeeper import election as zookeeper
@@ -95,10 +94,10 @@ def open_storage(
     A `store` or `election` from the caller replaces the default one.  Raises BadUsage.
     """
     name, url = setup.config.framework, setup.record_zookeeper
-    local_notes = notes_in_state_folder(setup.config.artifact_dir, name)
-    if not setup.config.zk_framework_persist:
+    local_notes = notes_in_state_folder(setup.config.artifact_dir or setup.config.state_dir, name)
+    if store is not None and not setup.config.zk_framework_persist:
         return Storage(
-            store=MemoryStore() if store is None else store,
+            store=store,
             election=election,
             # Another scheduler could not tell this one that it has uninstalled the cluster.
             endings=local_notes if election is None else None,

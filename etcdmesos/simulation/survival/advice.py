@@ -202,13 +202,9 @@ def _scheduler_changes(options: Options, failure: str) -> Iterator[_Change]:
     timeout = max(config.failover_timeout_seconds, SAFE_FAILOVER_SECONDS)
     change: _Change = {"failover_timeout_seconds": timeout}
     # A file survives a power cut, but not the loss of its machine.
-    has_safe_record = record_is_in_zookeeper(config) or (
-        config.zk_framework_persist and failure in ("power-cut", "schedulers")
-    )
+    has_safe_record = record_is_in_zookeeper(config) or failure in ("power-cut", "schedulers")
     if failure != "record" and not has_safe_record:
         change["zk_framework_persist"] = "zk://zookeeper:2181/etcd"
-        if failure == "power-cut" and config.auto_reseed:
-            change["reseed_policy"] = "proven"  # with its record, the scheduler would reseed
     yield change
 
 

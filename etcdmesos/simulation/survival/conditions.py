@@ -18,7 +18,7 @@ def conditions(options: Options, failure: str, effects: Effects) -> Iterator[str
     if effects.all_data_lost:
         return
     yield from _data_conditions(options, failure, effects)
-    yield from _placement_conditions(options, failure, effects)
+    yield from _placement_conditions(options, failure)
     if failure in _WITHOUT_SCHEDULER and not effects.seconds_until_members_back:
         yield from _absence_conditions(options.scheduler_config())
     if failure in ("partition", "power-cut") and not effects.max_seconds_of_lost_writes:
@@ -56,7 +56,7 @@ def _data_conditions(options: Options, failure: str, effects: Effects) -> Iterat
             yield "an operator gives the scheduler a -backup-private-key-file"
 
 
-def _placement_conditions(options: Options, failure: str, effects: Effects) -> Iterator[str]:
+def _placement_conditions(options: Options, failure: str) -> Iterator[str]:
     """Yield the conditions for where the members and the other services run."""
     config = options.scheduler_config()
     if failure in ("machine", "leader-machine") and not config.single_instance_per_slave:
@@ -66,10 +66,3 @@ def _placement_conditions(options: Options, failure: str, effects: Effects) -> I
         if record_is_in_zookeeper(config):
             yield "a standby scheduler runs in another zone"
         yield "the members are spread over the zones as in a new cluster"
-    needs_scheduler = failure == "zone" or effects.max_seconds_of_lost_writes
-    if (
-        needs_scheduler
-        and failure not in ("power-cut", *_WITHOUT_SCHEDULER)
-        and not config.zk_framework_persist
-    ):
-        yield "the scheduler survives, because its record is only in memory"

@@ -82,12 +82,7 @@ def _lose_all_data(world: World) -> None:
 
 
 def lose_active_scheduler(world: World) -> None:
-    """Destroy its machine, with the changes that it has not stored, and a record in a file.
-
-    A scheduler without a stored record survives nothing, so the report makes that a condition.
-    """
-    if not world.config.zk_framework_persist:
-        return
+    """Destroy its machine, with the changes that it has not stored, and a record in a file."""
     world.scheduler.host.power_off()
     if not record_is_in_zookeeper(world.config):
         _lose_record(world)

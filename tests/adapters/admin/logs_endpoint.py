@@ -13,23 +13,32 @@ from etcdmesos.adapters.http.client import Limits, request
 from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.cluster.migration.members import new_external_member
 from etcdmesos.cluster.requests.declare_dead import with_placeholder_task
+from etcdmesos.etcd.members import MemberList
 from tests.adapters.mesos.sandbox_server import stub_sandboxes
 from tests.cluster import make
 
 TOKEN = "a-token-for-the-admin-port-of-this-test"
+LISTED = MemberList(cluster_id="c1", members=())
 
 
 @contextmanager
-def serve_logs(guarded=False, log=b"what it wrote\n"):
+def serve_logs(guarded=False, log=b"what it wrote\n", change=lambda model: model):
     """Yield the /v1/logs URL of a cluster with etcd-1 on Mesos and two external members.
 
-    One of the external members was declared dead.
+    One of the external members was declared dead.  The cluster is known to have neither TLS nor
+    users, unless `change` alters the scheduler's model.
     """
     alive, dead = (new_external_member(name, (f"http://{name}:2380",), 1) for name in "ab")
     record = make.record(
         make.member(1, "agent-1"), alive, with_placeholder_task(evolve(dead, id="8e9e05c5"))
     )
     model = evolve(make.CONTROLLER.start(make.settings()), record=record)
+    model = evolve(
+        model,
+        write_probe=evolve(model.write_probe, committed_at=1.0),
+        membership=evolve(model.membership, member_list=LISTED),
+    )
+    model = change(model)
     with stub_sandboxes(log) as sandboxes:
         operator, logs = Operator(lambda _: None), MemberLogs(sandboxes, guarded)
         app = admin_app(

@@ -251,13 +251,12 @@ def test_each_command_is_recorded_with_the_name_of_its_token(active: Scheduler) 
 
 
 @pytest.mark.parametrize("authorization", ["", "Bearer", "Bearer "])
-def test_without_configured_tokens_commands_get_403_naming_the_flag(authorization: str) -> None:
-    """An empty token is not accepted either."""
+def test_an_empty_token_is_refused_while_the_token_file_has_none(authorization: str) -> None:
     with scheduler(tokens={}) as active:
-        status, message = active.http_request(
+        status, _ = active.http_request(
             "POST", "/uninstall", CLUSTER_BODY, {"Authorization": authorization}
         )
-        assert (status, message.count("-admin-token-file")) == (403, 1)
+        assert status == 401
 
 
 @pytest.mark.parametrize(

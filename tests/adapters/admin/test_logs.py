@@ -1,9 +1,10 @@
 """Reading members' logs through the admin port, and who may do so."""
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.adapters.http.client import Limits, request
-from tests.adapters.admin.logs_endpoint import PROBE_LOG_LINE, TOKEN, get_json, serve_logs
+from tests.adapters.admin.logs_endpoint import LISTED, PROBE_LOG_LINE, TOKEN, get_json, serve_logs
 
 
 def test_a_members_log_is_read_from_its_agent():
@@ -67,4 +68,32 @@ def test_an_invalid_log_query_is_rejected_with_a_reason(query, status, reason):
 def test_logs_that_mesos_protects_need_the_admin_token():
     with serve_logs(guarded=True) as url:
         assert get_json(f"{url}?member=etcd-1")[0] == 401
+        assert get_json(f"{url}?member=etcd-1", Authorization=f"Bearer {TOKEN}")[0] == 200
+
+
+def with_tls_in_the_record(model):
+    first, *others = model.record.members
+    members = (evolve(first, scheme="https"), *others)
+    return evolve(model, record=evolve(model.record, members=members))
+
+
+def with_member_list(listing):
+    return lambda model: evolve(model, membership=evolve(model.membership, member_list=listing))
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        with_tls_in_the_record,
+        with_member_list(evolve(LISTED, refusal="user name is empty")),
+        with_member_list(None),
+    ],
+    ids=["tls", "users", "users-unknown"],
+)
+def test_logs_need_the_token_if_members_may_use_tls_or_users_that_no_flag_shows(change):
+    with serve_logs(change=change) as url:
+        assert get_json(f"{url}?member=etcd-1")[0] == 401
+        plain = url.replace("/v1/logs", "/logs?member=etcd-1")
+        with request("GET", plain, limits=Limits(total=60)) as response:
+            assert response.status == 401
         assert get_json(f"{url}?member=etcd-1", Authorization=f"Bearer {TOKEN}")[0] == 200

@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Protocol
 
 from etcdmesos.adapters.stores.file import FileStore
-from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.statemachine.ports import ErasableStore
 from tests.adapters.stores.simulated import InSimulation
 from tests.support import real_zookeeper
+from tests.support.memory_store import MemoryBackend, MemoryStore
 
 
 class Place(Protocol):

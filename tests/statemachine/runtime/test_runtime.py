@@ -11,7 +11,6 @@ from collections.abc import Callable
 import pytest
 from attrs import define, field, frozen
 
-from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
     IllegalEvent,
@@ -43,6 +42,7 @@ from etcdmesos.statemachine.step import (
     TimerFired,
 )
 from tests.cluster import make
+from tests.support.memory_store import MemoryBackend, MemoryStore
 from tests.support.waiting import LIMIT, until
 
 

@@ -24,7 +24,7 @@ function logOut() {
 
 export const tokenField = () => h("label", { key: KEY }, "Admin token",
   h("input", { type: "password", autocomplete: "current-password", required: true }),
-  h("small", {}, "A token from -admin-token-file.  The browser keeps it until you close this tab."));
+  h("small", {}, "From -admin-token-file, or else the file admin-token@… in the scheduler's -state-dir.  The browser keeps it until you close this tab."));
 
 export function login(_view, redraw) {
   if (account.name === null) return null;

@@ -72,7 +72,7 @@ def ignored_flags(config: SchedulerConfig) -> list[str]:
 
 def record_is_in_zookeeper(config: SchedulerConfig) -> bool:
     """Return whether the record is in ZooKeeper, which also elects the active scheduler."""
-    return config.zk_framework_persist.startswith("zk://")
+    return (config.zk_framework_persist or config.master).startswith("zk://")
 
 
 def agent_for(settings: Settings, zone: str) -> AgentSpec:

@@ -156,9 +156,6 @@ class SchedulerHost(Supervised[Model, Record]):
     def _create_process(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         """Create a scheduler process with all its ports, and a random monotonic clock offset."""
         world = self._world
-        if not world.config.zk_framework_persist and world.ledger.saved_record is not None:
-            # Without ZooKeeper, the record was only in the memory of the last process.
-            world.records.replace(None)
         self._watches = []
         self._client = world.zookeeper_client(clock, self.host.name, self.process)
         offset = world.random.uniform(0.0, 1e5)

@@ -3,7 +3,6 @@
 from random import Random
 
 from etcdmesos.adapters.etcd.gateway import GatewayError
-from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.commands import ProbeMember, ProbeProgress
 from etcdmesos.cluster.state.events import MemberProbed, ProgressMade
@@ -23,6 +22,7 @@ from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandFailed, Event, TimerFired
 from tests.simulation.simulated.mesos.immediate_store import ImmediateStore
+from tests.support.memory_store import MemoryBackend, MemoryStore
 
 SCHEDULER = "scheduler"
 CONTROLLER = Controller()

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from random import Random
 
-from etcdmesos.adapters.stores.memory import MemoryBackend, MemoryStore
 from etcdmesos.cluster.controller import Controller
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
@@ -19,6 +18,7 @@ from etcdmesos.simulation.simulated.mesos.options import AgentSpec, FrameworkInf
 from etcdmesos.simulation.simulated.mesos.world import SimulatedMesos
 from etcdmesos.statemachine.step import TimerFired
 from tests.simulation.simulated.mesos.immediate_store import ImmediateStore
+from tests.support.memory_store import MemoryBackend, MemoryStore
 
 CONTROLLER = Controller()
 Scheduler = CoreHost[Model, Record]

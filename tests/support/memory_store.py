@@ -1,4 +1,4 @@
-"""Stores the record in memory, for a scheduler without `-zk-framework-persist`.
+"""Stores the record in memory.
 
 Several stores may share one MemoryBackend, as several schedulers share a znode.  The record is
 stored encoded, so that an encoding error shows here as it would in a real store.
