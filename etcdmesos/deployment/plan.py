@@ -4,15 +4,16 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
-from attrs import evolve, field, frozen
+from attrs import field, frozen
 
 from etcdmesos.adapters.admin_tokens import new_token
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.certificates.authority import new_authority
 from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.certificates.contents import CA_LIFETIME, CLOCK_SKEW_SECONDS
+from etcdmesos.config.default_places import default_record_url
 from etcdmesos.config.master import master_hosts, zookeeper_url
 from etcdmesos.config.programs import find_etcd
 from etcdmesos.config.scheduler import SchedulerConfig
@@ -98,7 +99,7 @@ def plan(
     if config.volume_size:
         settings.setdefault("sandbox-disk-limit", "512MB")
     if not config.zk_framework_persist:
-        settings["zk-framework-persist"] = url = _record_url(folder, config)
+        settings["zk-framework-persist"] = url = default_record_url(config, str(folder))
         # A path that the operator chose may be shared, and a new password would lock others out.
         if url.startswith("zk://"):
             files["zk-authentication-file"] = f"etcd-mesos:{new_token()}\n".encode()
@@ -114,18 +115,6 @@ def _members_user(config: SchedulerConfig, account: Account) -> str:
     """
     is_local = all(map(_LOOPBACK.fullmatch, master_hosts(config.master)))
     return account.name if is_local and account.is_current else "nobody"
-
-
-def _record_url(folder: Path, config: SchedulerConfig) -> str:
-    """Return the default URL at which the scheduler stores its record.
-
-    That is a znode beside that of the Mesos masters, or a local folder if no ZooKeeper is known.
-    Each cluster has its own znode, because only the creator of a znode can add children to it.
-    """
-    if (master := zookeeper_url("master", config.master)) is None:
-        return (folder / "record").as_uri()
-    path = PurePosixPath(master.path).with_name(f"etcd-mesos-{config.cluster_name}")
-    return str(evolve(master, path=str(path)))
 
 
 def _reject_passwords(config: SchedulerConfig) -> None:
