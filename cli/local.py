@@ -99,6 +99,7 @@ EXCLUDED_FLAG_NAMES = (
 )
 GENERATED_DEFAULTS = {
     "zk-framework-persist": "in -work-dir",
+    "state-dir": "in -work-dir",
     "admin-token-file": "a generated token",
 }
 FORWARDED_FLAGS = tuple(
@@ -151,6 +152,7 @@ def _run_cluster(values: FlagValues, admin_socket: socket.socket | None) -> int:
     work_dir = _prepare_work_dir(values["work_dir"])
     values["admin_token_file"] = values["admin_token_file"] or _create_token_file(work_dir)
     values["zk_framework_persist"] = values["zk_framework_persist"] or f"file://{work_dir}/record"
+    values["state_dir"] = values["state_dir"] or str(work_dir / "state")
     if values["tls"]:
         _create_ca(values, work_dir / "tls")
     try:
@@ -265,9 +267,10 @@ def _prepare_work_dir(work_dir: str) -> Path:
 
 
 def _forget_earlier_runs(values: Mapping[str, Any]) -> None:
-    """Delete the notes of earlier runs in -artifact-dir, which would block the new cluster."""
+    """Delete the notes of earlier runs, which would block the new cluster."""
     name = framework_name(values["cluster_name"], values["framework_name"])
-    if not values["mesos_only"] and (notes := notes_in_state_folder(values["artifact_dir"], name)):
+    notes = notes_in_state_folder(values["artifact_dir"] or values["state_dir"], name)
+    if notes and not values["mesos_only"]:
         notes.delete_all()
 
 
