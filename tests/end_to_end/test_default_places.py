@@ -33,12 +33,12 @@ def test_a_record_that_was_in_memory_is_rebuilt_once_and_then_outlasts_restarts(
             scheduler = stand.start_scheduler(*flags, *more)
             wait_until_healthy(scheduler)
         assert (stand.framework_ids(), stand.etcd_pids("etcd-1")) == (framework, pids)
-        scheduler.ctl("pause")
 
         def anonymous_log_status() -> int:
             return get(scheduler.admin, "/v1/logs?member=etcd-1&of=etcd")[0]
 
         assert anonymous_log_status() == 200
+        scheduler.ctl("pause")  # it then no longer asks etcd whether it has users
         for command in ("user add root:secret", "user grant-role root root", "auth enable"):
             etcdctl(VERSION, member["clientURL"], *command.split())
         until(lambda: anonymous_log_status() == 401, "the logs need the token")

@@ -25,6 +25,8 @@ MAX_CONCURRENT_READS = 8
 
 
 _MAX_OFFSET_DIGITS = 15
+_LIST_SECONDS = 5.0
+"""How long etcd may take to list its members."""
 
 
 @frozen
@@ -77,7 +79,10 @@ class MemberLogs:
         security = security_json(model)
         users = security["authentication"]
         may_have_users = model.record.served if users is None else users
-        if self.requires_token or security["tls"] != "off" or may_have_users:
+        # Users show when the members are listed, which a paused scheduler does not do.
+        overdue_at = model.membership.next_list_at + _LIST_SECONDS
+        is_outdated = model.record.served and (model.write_probe.committed_at or 0.0) > overdue_at
+        if self.requires_token or security["tls"] != "off" or may_have_users or is_outdated:
             authenticate(request, tokens)
 
     def _read(

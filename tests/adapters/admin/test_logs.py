@@ -87,8 +87,9 @@ def with_member_list(listing):
         with_tls_in_the_record,
         with_member_list(evolve(LISTED, refusal="user name is empty")),
         with_member_list(None),
+        lambda model: evolve(model, write_probe=evolve(model.write_probe, committed_at=100.0)),
     ],
-    ids=["tls", "users", "users-unknown"],
+    ids=["tls", "users", "users-unknown", "not-listed-lately"],
 )
 def test_logs_need_the_token_if_members_may_use_tls_or_users_that_no_flag_shows(change):
     with serve_logs(change=change) as url:
