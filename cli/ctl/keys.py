@@ -22,6 +22,7 @@ _ETCD_FLAGS = f.group(
     f.Flag("ca-key-file", f.text, "", "the CA's private key; without -cert-file, it signs a "
            "temporary client certificate"),
 )  # fmt: skip
+SKIPPED_LEASED = "skipped (-key restores one) because they had or have a lease"
 ACCESS_FLAGS = (*target.READING_FLAGS, *target.SOURCE_FLAGS, *_ETCD_FLAGS)
 """Where the backups are, and how to reach etcd."""
 

@@ -16,7 +16,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.untrusted_text import printable
 
 from .confirmation import confirm, must_confirm
-from .keys import ACCESS_FLAGS, ProgressPrinter, key_list_lines, keys_json
+from .keys import ACCESS_FLAGS, SKIPPED_LEASED, ProgressPrinter, key_list_lines, keys_json
 from .output import Line, Output, Values
 from .target import repository_config
 
@@ -27,7 +27,8 @@ FLAGS = (
            "-prefix or -all"),
     f.Flag("all", f.boolean, False, "choose all keys"),
     f.Flag("overwrite", f.boolean, False, "also put back keys that the cluster has changed since"),
-    f.Flag("skip-leased", f.boolean, False, "skip keys that had or have a lease, such as locks"),
+    f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, such as locks",
+           unset="true, except with -key"),
     f.Flag("dry-run", f.boolean, False, "only print what -put-back would do"),
     f.Flag("snapshot", f.text, "", "a copy of the member's snapshot on this machine, if its agent "
            "does not send it"),
@@ -148,7 +149,7 @@ def _put_back(client: Client, plan: LostWritesPlan, values: Values, output: Outp
     lines = [
         Line(f"{subject} put back: {document['put']}; {subject} deleted: {deleted}"),
         *key_list_lines(result.without_lease, f"{would}put back without the lease that they had"),
-        *key_list_lines(result.skipped_leased, "skipped because they had or have a lease"),
+        *key_list_lines(result.skipped_leased, SKIPPED_LEASED),
         *key_list_lines(changed, "skipped because the cluster has newer changes (see -overwrite)"),
         *key_list_lines(result.changed_meanwhile, "skipped because a client changed them just now"),
         *key_list_lines(result.too_large, "skipped because they exceed etcd's request size limit"),

@@ -69,7 +69,7 @@ def _row(flag: Flag) -> tuple[str, ...]:
     """Return the flag's cells: its usage, default and description."""
     usage = f"-{flag.short}, -{flag.name}" if flag.short else f"-{flag.name}"
     description = help_as_markdown(flag.help + ("; can be repeated" if flag.repeatable else ""))
-    if flag.kind is boolean and not flag.default:
+    if flag.kind is boolean and not (flag.default or flag.unset):
         return f"`{usage}`", "", description
     default = default_of(flag)
     default = help_as_markdown(default) if flag.unset or not default else f"`{default}`"

@@ -145,8 +145,8 @@ class KeyRestoreOptions:
     """Whether keys that the backup does not have are deleted."""
     overwrite_leased: bool = False
     """Whether keys that have a lease now may be changed or deleted."""
-    skip_leased: bool = False
-    """Whether keys that had a lease, and have none now, are skipped too."""
+    skip_leased: bool = True
+    """Whether keys that had a lease, and have none now, are skipped.  They would never expire."""
     dry_run: bool = False
 
     def skips_for_lease(self, difference: Difference) -> bool:

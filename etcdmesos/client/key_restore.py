@@ -54,12 +54,13 @@ def plan_key_restore(
     at: At | None = None,
     delete_newer: bool = False,
     overwrite_leased: bool = False,
-    skip_leased: bool = False,
+    skip_leased: bool | None = None,
     config: KeysConfig | None = None,
 ) -> Iterator[KeyRestorePlan]:
     """Fetch a backup, and yield a plan to restore `key` or the keys with `prefix` from it.
 
-    The fetched copy is deleted at the end of the block.  Raises EtcdMesosError.
+    `skip_leased` is on by default, except with `key`.  The fetched copy is deleted at the end of
+    the block.  Raises EtcdMesosError.
     """
     if key and prefix:
         raise BadUsage("set only one of -key and -prefix")
@@ -67,14 +68,12 @@ def plan_key_restore(
         raise BadUsage("-key is empty: name the key to restore")
     if not (key or prefix):
         raise BadUsage("no keys are selected: set key or prefix")
-    if skip_leased and overwrite_leased:
-        raise BadUsage("set only one of -skip-leased and -overwrite-leased")
     options = KeyRestoreOptions(
         prefix=os.fsencode(key or prefix),
         exact=bool(key),
         delete_newer=delete_newer,
         overwrite_leased=overwrite_leased,
-        skip_leased=skip_leased,
+        skip_leased=not key if skip_leased is None else skip_leased,
     )
     config, moment = config or KeysConfig(), parse_moment(at)
     keys = key_client(client.status(), config)

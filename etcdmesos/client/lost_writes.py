@@ -65,14 +65,15 @@ def plan_lost_writes(
     prefix: str | bytes = "",
     keys: Iterable[str | bytes] | None = None,
     overwrite: bool = False,
-    skip_leased: bool = False,
+    skip_leased: bool | None = None,
     snapshot: str | Path = "",
     config: KeysConfig | None = None,
 ) -> Iterator[LostWritesPlan]:
     """Fetch a former member's data, and yield a plan to recover its writes.
 
     The defaults are all keys, and the former member with the newest data.  `snapshot` is a copy of
-    its data on this machine.  Raises NoLostWrites, or another EtcdMesosError.
+    its data on this machine.  `skip_leased` is on by default, except with `keys`.  Raises
+    NoLostWrites, or another EtcdMesosError.
     """
     if isinstance(keys, str | bytes):
         raise BadUsage("keys is a single string: pass a list of keys")
@@ -98,7 +99,7 @@ def plan_lost_writes(
             prefix=os.fsencode(prefix),
             keys=None if keys is None else frozenset(map(os.fsencode, keys)),
             overwrite=overwrite,
-            skip_leased=skip_leased,
+            skip_leased=keys is None if skip_leased is None else skip_leased,
         )
 
 

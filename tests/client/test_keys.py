@@ -89,6 +89,31 @@ def test_the_manuals_example_code_recovers_lost_writes(released, etcd_site, clie
     assert result.changed_since.first == (b"/orders/2",)
 
 
+@pytest.mark.parametrize("source", ["backup", "former member"])
+def test_a_lock_comes_back_only_if_it_is_named(etcd_site, client, tmp_path, source):
+    """The snapshot has /jobs/lock with a lease, and /jobs/config.  etcd has neither."""
+    lease = etcd_site.etcdctl("lease", "grant", "1000").split()[1]
+    etcd_site.etcdctl("put", "/jobs/lock", "held", f"--lease={lease}")
+    etcd_site.etcdctl("put", "/jobs/config", "good")
+    etcd_site.etcdctl("snapshot", "save", str(snapshot := tmp_path / "jobs.db"))
+
+    def restore(key=None, **options):
+        etcd_site.etcdctl("del", "/", "--prefix")
+        options["prefix"] = "" if key else "/jobs/"
+        if source == "backup":
+            planning = plan_key_restore(client, f"file://{snapshot}", key=key, **options)
+        else:
+            options |= {"keys": key and [key], "snapshot": snapshot, "overwrite": True}
+            planning = plan_lost_writes(client, "old", **options)
+        with planning as plan:
+            return plan.apply().skipped_leased.first, set(etcd_site.contents())
+
+    assert restore() == ((b"/jobs/lock",), {"/jobs/config"})
+    assert restore("/jobs/lock") == ((), {"/jobs/lock"})
+    assert restore("/jobs/lock", skip_leased=True) == ((b"/jobs/lock",), set())
+    assert restore(skip_leased=False) == ((), {"/jobs/config", "/jobs/lock"})
+
+
 def test_a_restore_with_an_empty_key_list_or_prefix_changes_no_keys(etcd_site, client):
     """An empty selection must not mean all keys, although the snapshot has keys to restore."""
     with plan_lost_writes(client, keys=[], overwrite=True) as plan:

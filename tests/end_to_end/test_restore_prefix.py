@@ -85,7 +85,8 @@ def assert_leased_key_options_work(cluster: RealCluster, url: str) -> None:
     cluster.ctl(*command, "-overwrite-leased")
     assert keys(url, "key-") == WRITTEN_KEYS
     call(url, "/v3/lease/revoke", {"ID": LEASE_ID})
-    cluster.ctl(*command, "-skip-leased")
-    assert keys(url, "key-0") == {}
-    assert "these keys never expire" in cluster.ctl(*command)
+    for flags in (), ("-skip-leased",), ("-overwrite-leased",):
+        assert "have a lease: 1\n  key-0" in cluster.ctl(*command, *flags)
+        assert keys(url, "key-0") == {}
+    assert "without the lease" in cluster.ctl("restore", "-key=key-0", "-without-backup")
     assert keys(url, "key-") == WRITTEN_KEYS

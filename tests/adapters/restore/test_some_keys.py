@@ -116,19 +116,18 @@ def test_concurrent_writes_are_not_overwritten(keys, cluster, monkeypatch):
 def test_leased_keys_are_skipped_or_restored_as_the_options_say(keys, cluster):
     """Both keys had lease 7 in the backup, which no longer exists.
 
-    Only /living exists now.  By default, /dead is restored without a lease, and /living is skipped
-    because it has one.  With `overwrite_leased`, it gets its old value and keeps its current lease.
+    Only /living exists now.  By default, both are skipped.  Without `skip_leased`, /dead is
+    restored with no lease.  With `overwrite_leased`, /living is restored with its current one.
     """
     url = cluster.members[0].client_url
     lease = etcdctl(VERSION, url, "lease", "grant", "1000").split()[1]
     etcdctl(VERSION, url, "put", "/living", "new", f"--lease={lease}")
     backup = entries({"/dead": "old", "/living": "old"}, lease=7)
-    skipped = put_back(
-        backup, keys, KeyRestoreOptions(prefix=b"/", skip_leased=True), ignore_progress
-    )
+    skipped = put_back(backup, keys, KeyRestoreOptions(prefix=b"/"), ignore_progress)
     assert values_below(keys) == {"/living": "new"}
     assert skipped.skipped.first == [b"/dead", b"/living"]
-    outcome = put_back(backup, keys, KeyRestoreOptions(prefix=b"/"), ignore_progress)
+    options = KeyRestoreOptions(prefix=b"/", skip_leased=False)
+    outcome = put_back(backup, keys, options, ignore_progress)
     assert outcome.unleased.first == [b"/dead"]
     assert values_below(keys) == {"/dead": "old", "/living": "new"}
     put_back(backup, keys, KeyRestoreOptions(prefix=b"/", overwrite_leased=True), ignore_progress)
