@@ -88,7 +88,8 @@ def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None
         # Choose a revision after the backup, so that the restore must replay the change log.
         write(2 * BATCH_KEYS)
         revision = client.get_response("any").header.revision - 1
-    report("restore -at", partial(ctl, "restore", f"-at={revision}", "-over-living", "-wait"))
+    restore = ("restore", f"-at={revision}", "-over-living", "-without-leased=false", "-wait")
+    report("restore -at", partial(ctl, *restore))
 
 
 def _report(pid: int, scratch: Path, name: str, step: Callable[[], None]) -> None:

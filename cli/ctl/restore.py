@@ -23,7 +23,7 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.units import counted
 
 from .confirmation import confirm, must_confirm
-from .keys import ACCESS_FLAGS, ProgressPrinter, key_list_lines, keys_json
+from .keys import ACCESS_FLAGS, SKIPPED_LEASED, ProgressPrinter, key_list_lines, keys_json
 from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
 from .target import (
@@ -41,8 +41,9 @@ FLAGS = (
            takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
            "backup; the cluster is unavailable for several seconds"),
-    f.Flag("without-leased", f.boolean, False, "restore the whole cluster without leases and "
-           "their keys, so that applications elect again"),
+    f.Flag("without-leased", f.boolean, None, "restore the whole cluster without leases and their "
+           "keys, so that applications elect again, or with them (false)",
+           unset="with them, but -over-living refuses if leased keys would change"),
     f.Flag("key", f.text, None, "restore exactly one key; otherwise the same as -prefix",
            once=True, takes="KEY"),
     f.Flag("cancel", f.boolean, False, "cancel the restore of a lost cluster, so that members "
@@ -53,8 +54,8 @@ FLAGS = (
     f.Flag("delete-newer", f.boolean, False, "delete keys that the backup does not have"),
     f.Flag("overwrite-leased", f.boolean, False, "also change or delete keys that have a lease "
            "now; this can take a lock from its holder"),
-    f.Flag("skip-leased", f.boolean, False, "also skip keys that had a lease in the backup, which "
-           "would otherwise never expire"),
+    f.Flag("skip-leased", f.boolean, None, "skip keys that had a lease in the backup, which would "
+           "never expire", unset="true, except with -key"),
     f.Flag("without-backup", f.boolean, False, "do not take a backup before keys are changed"),
     *ACCESS_FLAGS,
 )  # fmt: skip
@@ -152,7 +153,7 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     preview = client.dry_run.restore(**asdict(request, recurse=False))
     # If the dry run found no backup, only warn.  The real restore lists the backups again, and with
     # -older it may fall back on an earlier one.
-    if preview.refused and preview.document["backup"] is not None:
+    if preview.refused and (preview.document["backup"] or preview.document.get("leased_keys")):
         raise Refused(preview.refused)
     loss = "This replaces all data: the cluster loses every write after the restored revision."
     confirm(client, loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
@@ -183,7 +184,7 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
     flag = "-prefix" if values["key"] is None else "-key"
     if values["over_living"] or values["older"]:
         raise BadUsage(f"{flag} cannot be used with -over-living or -older")
-    if values["without_leased"]:
+    if values["without_leased"] is not None:
         raise BadUsage(f"-without-leased is for a whole cluster: with {flag}, use -skip-leased")
     config = repository_config(KeysConfig, client, values)
     if "://" in values["source"]:
@@ -208,16 +209,14 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
             confirm(
                 client,
                 loss,
-                (line.text for line in _summary_lines(plan.dry_run(), values, dry_run=True)),
+                (line.text for line in _summary_lines(plan.dry_run(), dry_run=True)),
             )
         printer = ProgressPrinter(output)
         if values["dry_run"]:
             result = plan.dry_run(on_progress=printer)
         else:
             result = plan.apply(without_backup=values["without_backup"], on_progress=printer)
-    output.show_result(
-        _key_restore_json(result), _summary_lines(result, values, dry_run=values["dry_run"])
-    )
+    output.show_result(_key_restore_json(result), _summary_lines(result, dry_run=values["dry_run"]))
 
 
 def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
@@ -238,7 +237,7 @@ def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
     }
 
 
-def _summary_lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> Iterator[Line]:
+def _summary_lines(result: RestoredKeys, *, dry_run: bool) -> Iterator[Line]:
     """Yield the summary of a key restore, or of its dry run."""
     # The texts say what had happened to a key since the backup: the restore creates a "deleted
     # key", and may delete a "newer key".
@@ -257,12 +256,9 @@ def _summary_lines(result: RestoredKeys, values: Values, *, dry_run: bool) -> It
         yield from key_list_lines(result.overwritten, "keys to overwrite", colour="")
         yield from key_list_lines(result.deleted, "keys to delete", colour="")
     yield from key_list_lines(result.without_lease, f"{put_back} without the lease that they had")
-    if result.without_lease.count:
-        remedy = "use -skip-leased" if dry_run else "delete them"
-        yield Line(f"these keys never expire: if they are locks, {remedy}")
-    yield from key_list_lines(result.skipped_leased, "skipped because they had or have a lease")
-    if result.skipped_leased.count and not values["skip_leased"]:
-        yield Line("they may be locks; to restore them anyway, use -overwrite-leased")
+    yield from key_list_lines(result.skipped_leased, SKIPPED_LEASED)
+    if result.skipped_leased.count:
+        yield Line("a key that has a lease now also needs -overwrite-leased")
     yield from key_list_lines(
         result.changed_meanwhile, "skipped because a client changed them during the restore"
     )

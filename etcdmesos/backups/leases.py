@@ -10,7 +10,6 @@ from etcdmesos.backups.keys import (
     Entry,
     KeySample,
     key_text,
-    matches_backup,
     pair_by_key,
 )
 from etcdmesos.units import exact_duration
@@ -22,6 +21,10 @@ EFFECTS = {
     "deleted": "be deleted (the holder loses its lock)",
 }
 """What a restore can do to a leased key, the most dangerous first."""
+CHOICES = (
+    "choose -without-leased=true to drop all leased keys, so that applications elect again, or "
+    "-without-leased=false to restore the old ones, so that former holders can take over"
+)
 
 
 def leased_changes(
@@ -36,7 +39,9 @@ def leased_changes(
     for pair in pair_by_key(backup, cluster):
         leased_in_backup = pair.in_backup is not None and pair.in_backup.lease
         restored = None if without_leased and leased_in_backup else pair.in_backup
-        if not pair.involves_lease or matches_backup(restored, pair.in_cluster):
+        # The same value with another lease is a change: no client would renew the old lease.
+        then, now = (entry and (entry.value, entry.lease) for entry in (restored, pair.in_cluster))
+        if not pair.involves_lease or then == now:
             continue
         if restored is None:
             changes["deleted"].add(pair.key)

@@ -183,12 +183,13 @@ class Client:
         at: At | None = None,
         older: bool = False,
         over_living: bool = False,
-        without_leased: bool = False,
+        without_leased: bool | None = None,
     ) -> Restore:
         """Replace all data of the cluster with a backup, or with its state at the moment `at`.
 
         `older` allows an older backup if the newest is damaged.  `over_living` allows replacing a
-        running cluster.  `without_leased` leaves out all leases and their keys.
+        running cluster.  `without_leased` leaves out all leases and their keys.  If leased keys
+        of a running cluster would change, it must be True or False, or else Refused is raised.
         """
         request = restore.RestoreRequest(
             source, at=at, older=older, over_living=over_living, without_leased=without_leased

@@ -70,7 +70,7 @@ class DryRuns:
         at: At | None = None,
         older: bool = False,
         over_living: bool = False,
-        without_leased: bool = False,
+        without_leased: bool | None = None,
     ) -> DryRun:
         """Describe what `Client.restore` would do with the same arguments.
 

@@ -36,16 +36,16 @@ class RestoreRequest:
     at: ParsedMoment | None = field(converter=parse_moment)
     older: bool
     over_living: bool
-    without_leased: bool
+    without_leased: bool | None
 
     def fields(self) -> dict[str, Any]:
         """Return the request's body.  Optional fields are sent only if they are set."""
         optional = {
-            "over_living": self.over_living,
+            "over_living": self.over_living or None,
             "without_leased": self.without_leased,
             "at": self.at and self.at.exact,
         }
-        used = {name: value for name, value in optional.items() if value}
+        used = {name: value for name, value in optional.items() if value is not None}
         return {"source": self.source, "older": self.older, **used}
 
 
@@ -123,7 +123,8 @@ def start(connection: Connection, request: RestoreRequest) -> Restore:
     if at and at.time > time.time() - RECENT_SECONDS and "://" not in request.source:  # noqa: TID251
         await_log(connection, at)
     before = connection.get("status")
-    return Restore(connection, connection.submit("restore", request.fields()), before, at)
+    seconds = COMPARISON_SECONDS if request.over_living and request.without_leased is None else 0.0
+    return Restore(connection, connection.submit("restore", request.fields(), seconds), before, at)
 
 
 def find_running_restore(connection: Connection, request: RestoreRequest) -> Restore | None:
@@ -142,7 +143,7 @@ def find_running_restore(connection: Connection, request: RestoreRequest) -> Res
 
 def _matches(request: RestoreRequest, running: Document) -> bool:
     """Return whether the restore in progress does everything that `request` specifies."""
-    if request.without_leased and not running.get("without_leased"):
+    if request.without_leased not in (None, running.get("without_leased", False)):
         return False
     source = running["source"]
     if request.at:
@@ -172,13 +173,13 @@ def dry_run(connection: Connection, request: RestoreRequest) -> Document:
     # `over_living` means that the restore replaces a running cluster.
     if result["refused"] or not result["over_living"]:
         return result
-    # The comparison is optional: any failure becomes a warning.
+    # A failure is only a warning here, because the restore itself compares the keys again.
     try:
         connection.require_token()
         connection.reporter.busy("comparing the leased keys of the backup and the cluster")
         path = f"operations/restore/leased-keys?{query_string(request.fields())}"
         leased = connection.get(path, with_token=True, seconds=COMPARISON_SECONDS)
-        lines = leased.pop("lines")
+        lines, result = leased.pop("lines"), {**result, "refused": leased.pop("refused")}
     except (BadUsage, NoAnswer, Refused) as error:
         leased, lines = None, [f"warning: the leased keys could not be compared: {error}"]
     return {**result, "leased_keys": leased, "lines": [*result["lines"], *lines]}

@@ -710,7 +710,7 @@ class Faults:
         cluster.wait(self.random.uniform(1.0, 5.0))
         with cluster.expecting_new_cluster():
             cluster.witness.accept_rollback(backup)
-            cluster.ctl("restore", backup.stem, "-over-living")
+            cluster.ctl("restore", backup.stem, "-over-living", "-without-leased=false")
             yield
         cluster.settle()
 

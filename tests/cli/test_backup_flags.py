@@ -102,7 +102,7 @@ def test_invalid_backup_flags_are_refused_without_showing_secrets(
         (["restore", "-key=a", "-key=b"], "-key: can be given only once"),
         (["restore", "-key=a", "-prefix=b"], "set only one of -key and -prefix"),
         (["restore", "-key=a", "-over-living"], "-key cannot be used with -over-living"),
-        (["restore", "-key=a", "-skip-leased", "-overwrite-leased"], "set only one of -skip-"),
+        (["restore", "-key=a", "-without-leased=false"], "-without-leased is for a whole cluster"),
         (["restore", "-prefix=/a/", "-over-living"], "cannot be used with -over-living or -older"),
         (["lost-writes", "-put-back"], "-put-back requires -key, -prefix or -all"),
         (["lost-writes", "-all", "-key=a"], "set only one of"),

@@ -45,7 +45,7 @@ def test_a_standbys_dashboard_shows_the_cluster_during_a_takeover(tmp_path):
 def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp_path):
     """The operator picks a time before "a mistake" was written, and restores the cluster to it.
 
-    A leased key has changed since then, so the page asks for a second confirmation.  That key's
+    A leased key has changed since then, so the operator must choose what becomes of it.  Its
     name contains HTML, which the page must show as text.
     """
     flags = ("-cluster-name=c", "-cluster-size=1", "-agents=1", "-change-log-interval=1s")
@@ -87,10 +87,15 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         window.press("Restore to a point in time")
         window.wait(ELEMENT_SHOWS.format("dialog"), "review the leased keys, then confirm again")
         assert window.texts(".leases code") == ["/key<b>lock</b>"]
+        window.press("Restore to a point in time")
+        window.wait("document.querySelector('.answer.bad')?.innerText.includes('would change')")
         # No restore has started yet.
         assert status()["restore"] is None
         window.save_screenshot(tmp_path / "leases.png")
-        window.run("document.querySelector('[name=without_leased]').click()")
+        window.fill("[name=without_leased]", "false")
+        window.wait("document.querySelector('.leases')?.innerText.includes('earlier value')")
+        window.wait("!document.querySelector('.leases').innerText.includes('Nothing would be')")
+        window.fill("[name=without_leased]", "true")
         window.wait(ELEMENT_SHOWS.format("dialog"), "Leased keys that would be deleted")
         window.wait(ELEMENT_SHOWS.format("dialog"), "two holders at the same time")
         window.wait(ELEMENT_SHOWS.format("dialog"), "two holders for up to 1h after")

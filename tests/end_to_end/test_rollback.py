@@ -1,15 +1,25 @@
 """Keys that were deleted by mistake are restored in a running cluster."""
 
+import json
 import re
+import time
+from contextlib import closing
+from http.client import HTTPConnection
 from itertools import pairwise
 from pathlib import Path
+
+import pytest
 
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.keys import KeyClient
 from etcdmesos.backups.keys import Difference, Entry
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.errors import Refused
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.json_api import call, keys, to_base64
 from tests.end_to_end.proxies import Proxy, running_proxy, watching
+from tests.end_to_end.reseeds import suspended
+from tests.end_to_end.restores import cluster_with_keys
 from tests.end_to_end.schedulers import FAST_PROBES, VERSION
 from tests.end_to_end.stand import until
 from tests.support.waiting import LIMIT
@@ -61,6 +71,7 @@ def test_deleted_keys_can_be_restored_into_a_running_cluster(
             preview = cluster.ctl("restore", full_backup, "-over-living", "-dry-run")
             assert "an earlier value (a former holder may take over): 1\n  /lock" in preview
             assert "secret" not in preview
+            assert "nothing would be done: 1 leased key would change" in preview
             result = cluster.ctl("restore", full_backup, "-over-living", "-without-leased", "-wait")
             assert "leases and their keys were left out" in result
             until(lambda: count_orders(proxy) == KEY_COUNT, "all keys are restored")
@@ -71,9 +82,59 @@ def test_deleted_keys_can_be_restored_into_a_running_cluster(
             )
         until(lambda: cluster.stats()["phase"] == "healthy", "the other members have joined")
         [undo] = re.findall("To undo this, run `(.*?)`", result)
-        assert "at the end of the change log" in cluster.ctl(*undo.split(), "-wait")
+        undone = cluster.ctl(*undo.split(), "-without-leased=false", "-wait")
+        assert "at the end of the change log" in undone
         until(lambda: count_orders(proxy) == KEY_COUNT // 2, "the rollback is undone")
         assert keys(cluster.endpoints()[0], "/lock") == {"/lock": "current-secret"}
+
+
+def test_a_restore_that_would_move_a_lock_needs_a_choice_by_every_route(tmp_path: Path) -> None:
+    """/lock has another holder than in the backup.  In the end, that backup is restored with it."""
+    with cluster_with_keys(tmp_path, "-change-log-interval=0", size=1) as cluster:
+        [url], scheduler = cluster.endpoints(), cluster.scheduler
+        take_lock(url, "former")
+        backup = cluster.back_up()
+        take_lock(url, "current")
+        before, token = (
+            cluster.stats()["cluster_id"],
+            Path(scheduler.token_file).read_text().strip(),
+        )
+
+        def post(path: str, **fields: object) -> HTTPConnection:
+            connection = HTTPConnection(scheduler.admin, timeout=LIMIT)
+            body = json.dumps({"over_living": True, **fields})
+            connection.request("POST", path, body, {"Authorization": f"Bearer {token}"})
+            return connection
+
+        command = ("restore", "-over-living", "-yes")
+        refusals = [cluster.ctl(*command, *more, status=1) for more in ((), ("-older", "-wait"))]
+        client = Client(ClientConfig(admin=scheduler.admin, token_file=scheduler.token_file))
+        with pytest.raises(Refused) as raised:
+            client.restore(over_living=True)
+        refusals += [str(raised.value), client.dry_run.restore(over_living=True).refused]
+        for path in ("/restore", "/v1/operations/restore"):
+            with closing(post(path)) as connection:
+                response = connection.getresponse()
+                assert response.status == 409
+                refusals.append(response.read().decode())
+        for refusal in refusals:
+            line = refusal.strip().splitlines()[-1]
+            assert re.search("1 leased key would change: .*-leased=true.*-leased=false", line)
+        with closing(post("/restore", without_leased=None)) as connection:
+            assert connection.getresponse().status == 400
+
+        # No lock would move now, but the operator gives up while the cluster's keys are read.
+        unchanged = cluster.back_up()
+        with suspended(cluster.etcd_pid("etcd-1")), closing(post("/restore", source=unchanged)):
+            time.sleep(0.5)
+        assert not client.dry_run.restore(unchanged, over_living=True).refused
+        assert cluster.wait_until_healthy()["cluster_id"] == before
+        assert f"requested restore (source {unchanged}" not in cluster.ctl("events")
+        assert keys(url, "/lock") == {"/lock": "current"}
+
+        cluster.ctl(*command, backup, "-without-leased=false", "-wait")
+        url = cluster.wait_until_healthy()["members"][0]["clientURL"]
+        assert keys(url, "/lock") == {"/lock": "former"}
 
 
 def take_lock(url: str, holder: str) -> None:

@@ -21,11 +21,13 @@ from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.adapters.restore.snapshots import Snapshots
 from etcdmesos.backups.keys import Entry, key_names_json
 from etcdmesos.backups.leases import (
+    CHOICES,
     describe_leased_changes,
     leased_changes,
     two_lock_holders_warning,
 )
 from etcdmesos.backups.restored import access_warning
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.restore.permission import describe_damage, parse_backup_source
@@ -36,6 +38,7 @@ from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.users import Users
+from etcdmesos.units import counted
 
 PAGE_SECONDS = 10.0
 CLUSTER_SECONDS = 120.0
@@ -60,6 +63,14 @@ class LeasedKeys:
     identity: IdentityProvider | None
     _comparison_lock: threading.Semaphore = Factory(threading.Semaphore)
 
+    def objection(self, model: Model, now: float, restore: Mapping[str, Any]) -> str:
+        """Return why `restore` must not replace the running cluster, or "" if it may."""
+        try:
+            return str(self.preview_restore(model, now, restore)["refused"])
+        except Refused as error:
+            unknown = f"cannot tell whether leased keys would change ({error}): {CHOICES}"
+            return str(error) if error.status == 409 else unknown  # no choice repairs a backup
+
     def preview_restore(
         self, model: Model, now: float, restore: Mapping[str, Any]
     ) -> dict[str, Any]:
@@ -67,21 +78,21 @@ class LeasedKeys:
 
         `restore` has the request's parameters.  Lines that its dry run already shows are left out.
         """
+        text, drop = restore.get("source", LATEST), restore.get("without_leased")
         try:
-            source = evolve(
-                parse_backup_source(model, restore["source"]), at=parse_moment(restore["at"])
-            )
+            at = parse_moment(restore.get("at", ""))
+            source = evolve(parse_backup_source(model, text), at=at)
         except BadUsage as error:
             raise Refused(409, str(error)) from None
-        # Verify the backup as a restore would, but without starting a scratch etcd on it.
-        check = evolve(rollback_check_command(model, source), trial=Trial.NONE)
+        older = source.is_latest and (restore.get("older") or model.settings.restore.older)
+        # Start a scratch etcd on the backup only if that can decide which one is restored.
+        check = rollback_check_command(model, source)
+        check = check if older else evolve(check, trial=Trial.NONE)
         keys = self._key_client(model, now)
         if not self._comparison_lock.acquire(timeout=QUEUE_SECONDS):
             raise Refused(503, "another comparison is running: try again", {"Retry-After": "10"})
         try:
-            result = self._compare(
-                check, keys, current_users(model), without_leased=restore["without_leased"]
-            )
+            result = self._compare(check, keys, current_users(model), drop, older=older)
         except Refused:
             raise
         except (EtcdMesosError, OSError) as error:
@@ -89,9 +100,7 @@ class LeasedKeys:
         finally:
             keys.close()
             self._comparison_lock.release()
-        dry_run = dry_run_of_restore(
-            model, restore["source"], over_living=True, now=now, at=source.at
-        )
+        dry_run = dry_run_of_restore(model, text, over_living=True, now=now, at=source.at)
         return {
             **result,
             "lines": [line for line in result["lines"] if line not in dry_run["lines"]],
@@ -102,38 +111,39 @@ class LeasedKeys:
         serving = assess(model, now).agreeing
         urls = [member.client_url for member in model.record.members if member.name in serving]
         if not urls:
-            raise Refused(409, "this scheduler sees no member that serves: check its status")
+            raise Refused(503, "this scheduler sees no member that serves: check its status")
         return KeyClient([Gateway(url, PAGE_SECONDS, self.user, self.identity) for url in urls])
 
     def _compare(
-        self, check: CheckBackup, keys: KeyClient, users: Users, *, without_leased: bool
+        self, check: CheckBackup, keys: KeyClient, users: Users, drop: bool | None, *, older: bool
     ) -> dict[str, Any]:
         """Fetch the backup, and describe how restoring it would change the cluster's leased keys.
 
-        With `without_leased`, the restore omits the backup's leased keys.
+        `drop` is the operator's choice of -without-leased.  `older` skips damaged backups.
         """
         leases = ClusterLeases()
         with closing(self.open_snapshots()) as snapshots:
-            checked = snapshots.check(check)
-            if isinstance(checked, BackupDamaged):
-                raise Refused(409, describe_damage(checked, is_rollback=True))
+            while isinstance(checked := snapshots.check(check), BackupDamaged):
+                if not (older and checked.name) or checked.name in check.refused:
+                    raise Refused(409, describe_damage(checked, is_rollback=True))
+                check = evolve(check, refused=(*check.refused, checked.name))
             with (
                 snapshots.temporary_copy(checked.point, check.seconds, check.room) as path,
                 Database(path) as database,
             ):
                 cluster = leases.collect(_with_time_limit(keys.read_prefix(b"")))
-                changes = leased_changes(
-                    database.newest(b""), cluster, without_leased=without_leased
-                )
-        lock_warning = (
-            two_lock_holders_warning(leases.read_ttls(keys.granted_ttls)) if without_leased else ""
-        )
+                changes = leased_changes(database.newest(b""), cluster, without_leased=bool(drop))
+        lock_warning = two_lock_holders_warning(leases.read_ttls(keys.granted_ttls)) if drop else ""
+        count = sum(names.count for names in changes.values()) if drop is None else 0
+        refused = f"{counted(count, 'leased key')} would change: {CHOICES}" if count else ""
         # These warnings need the fetched snapshot, so the restore's dry run may lack them.
         warnings = (
             checked.point.caveat and f"warning: {checked.point.caveat}",
             access_warning(database.facts.users, users),
+            refused and f"nothing would be done: {refused}",
         )
         return {
+            "refused": refused,
             "backup": checked.point.name,
             "revision": database.facts.revision,
             **{effect: key_names_json(names) for effect, names in changes.items()},

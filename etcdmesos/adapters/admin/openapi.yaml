@@ -57,7 +57,8 @@ paths:
       parameters:
         - {name: source, in: query, schema: {type: string, default: latest}}
         - {name: at, in: query, schema: {type: string, default: ""}}
-        - {name: without_leased, in: query, schema: {type: boolean, default: false}}
+        - {name: older, in: query, schema: {type: boolean, default: false}}
+        - {name: without_leased, in: query, schema: {type: boolean}}
       responses:
         "200":
           description: Nothing is changed by this request
@@ -66,13 +67,14 @@ paths:
               schema:
                 type: object
                 properties:
+                  refused: {type: string, description: "Why the restore needs `without_leased`, or empty"}
                   backup: {type: string}
                   revision: {type: integer, description: The revision that would be restored}
                   overwritten: {$ref: "#/components/schemas/KeyNames"}
                   created: {$ref: "#/components/schemas/KeyNames"}
                   deleted: {$ref: "#/components/schemas/KeyNames"}
                   lines: {type: array, items: {type: string}, description: The same as text.  Keys are indented}
-                required: [backup, revision, overwritten, created, deleted, lines]
+                required: [refused, backup, revision, overwritten, created, deleted, lines]
         "400": {$ref: "#/components/responses/Problem"}
         "401": {$ref: "#/components/responses/Problem"}
         "404": {$ref: "#/components/responses/Problem"}

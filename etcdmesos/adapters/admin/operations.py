@@ -57,7 +57,7 @@ class Operation:
             "type": "object",
             "properties": {
                 name: {**_SCHEMAS[str(field.type)], "description": self.descriptions[name]}
-                | ({} if field.default is NOTHING else {"default": _json_default(field.default)})
+                | _json_default(field)
                 for name, field in event_fields.items()
             },
             "required": [name for name, field in event_fields.items() if field.default is NOTHING],
@@ -80,9 +80,11 @@ def has_new_settings(kind: type[e.OperatorAsked]) -> TypeGuard[type[e.ConfigAske
     return hasattr(fields(kind), "settings")
 
 
-def _json_default(default: object) -> object:
-    """Return a field's default as the API shows it: None becomes an empty string."""
-    return "" if default is None else default
+def _json_default(field: Attribute[Any]) -> dict[str, object]:
+    """Return the schema's `default`, if any.  A choice has none, and an unset moment is empty."""
+    if field.default is NOTHING or field.type == _CHOICE:
+        return {}
+    return {"default": "" if field.default is None else field.default}
 
 
 class InvalidMoment(BadUsage):
@@ -104,11 +106,13 @@ def parse_moment(text: str) -> Moment | None:
 
 
 _MOMENT = Moment | None
+_CHOICE = bool | None
 _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
     str(_MOMENT): {"type": "string"},
     str(ClusterConfig): {"type": "object"},
     str(str): {"type": "string"},
     str(bool): {"type": "boolean"},
+    str(_CHOICE): {"type": "boolean"},
     str(int): {"type": "integer"},
     str(tuple[str, ...]): {"type": "array", "items": {"type": "string"}},
 }
@@ -226,7 +230,8 @@ OPERATIONS = (
             "older": "use the previous backup if the newest is damaged",
             "over_living": "restore over a running cluster, after taking an undo backup",
             "at": f"the moment to restore: {moments.FORMS}; a time without a zone is in UTC",
-            "without_leased": "leave out leases and their keys, so that applications elect again",
+            "without_leased": "leave out leases and their keys, so that applications elect again; "
+            "a restore over a running cluster needs this choice if leased keys would change",
         },
         dry_run=lambda model, now, params: restore_dry_run(
             model,
@@ -346,13 +351,17 @@ class Operator:
     carries_out: tuple[type, ...] = (AnswerOperator,)
 
     def __init__(
-        self, post: Post[e.Event], check_settings: CheckSettings = _reject_settings
+        self,
+        post: Post[e.Event],
+        check_settings: CheckSettings = _reject_settings,
+        lease_objection: Callable[[Mapping[str, Any]], str] = lambda _: "",
     ) -> None:
         """Prepare to send operators' requests to the controller, as events through `post`.
 
-        Each request is numbered to match its answer.
+        Each request is numbered to match its answer.  `lease_objection` may take minutes.
         """
         self.check_settings = check_settings
+        self._lease_objection = lease_objection
         self._post = post
         self._lock = threading.Lock()
         self._settings_lock = threading.Lock()
@@ -361,19 +370,27 @@ class Operator:
         self._closed = False
 
     def ask(
-        self, kind: type[e.OperatorAsked], params: Mapping[str, Any], by: str = ""
+        self,
+        kind: type[e.OperatorAsked],
+        params: Mapping[str, Any],
+        by: str = "",
+        has_left: Callable[[], bool] = lambda: False,
     ) -> AnswerOperator:
         """Send an operator's request to the controller, and wait for the answer.
 
         `kind` is the request's event class, and `by` the operator's name.  Raises BadUsage if
         `params` are invalid.  Raises TimeoutError after ANSWER_SECONDS or at a shutdown, although
-        the operation may have started.
+        the operation may have started.  `has_left` tells whether the caller has disconnected.
         """
         number = next(self._numbers)
         try:
             values = _parse_fields(kind, params)
         except InvalidMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
+        if values.get("over_living") and "without_leased" not in values:
+            values["lease_objection"] = self._lease_objection(params)
+            if has_left():
+                raise BadUsage("the connection was closed while leased keys were compared")
         if not has_new_settings(kind):
             return self._send(kind(number=number, by=by, **values))
         with self._settings_lock:  # each change builds on the one before it
@@ -442,7 +459,7 @@ def _has_type(value: object, field_type: object) -> bool:
         return isinstance(value, list) and all(type(item) is str for item in value)
     if field_type is ClusterConfig:
         return isinstance(value, dict)
-    return type(value) is (str if field_type == _MOMENT else field_type)
+    return type(value) is {str(_MOMENT): str, str(_CHOICE): bool}.get(str(field_type), field_type)
 
 
 _TYPE_NAMES = {
@@ -450,6 +467,7 @@ _TYPE_NAMES = {
     str(ClusterConfig): "an object",
     str(str): "a string",
     str(bool): "true or false",
+    str(_CHOICE): "true or false",
     str(int): "a whole number",
     str(tuple[str, ...]): "a list of strings",
 }

@@ -3,6 +3,7 @@
 `etcdmesos.cluster.requests` decides what they do.
 """
 
+import asyncio
 import hmac
 import json
 import socket
@@ -91,8 +92,13 @@ async def submit_request(
         model, _now = snapshot()
         if message := await run_in_threadpool(_missing_file_error, params, model):
             raise Refused(409, message)
+    loop = asyncio.get_running_loop()
+
+    def has_left() -> bool:
+        return asyncio.run_coroutine_threadsafe(request.is_disconnected(), loop).result()
+
     try:
-        answer = await run_in_threadpool(operator.ask, kind, params, name)
+        answer = await run_in_threadpool(operator.ask, kind, params, name, has_left)
     except BadUsage as error:
         raise Refused(400, str(error)) from None
     except TimeoutError as error:

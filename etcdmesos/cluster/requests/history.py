@@ -18,7 +18,7 @@ from etcdmesos.statemachine.step import Event, Step
 from etcdmesos.statemachine.triggers import event_name
 from etcdmesos.untrusted_text import printable, truncate_text
 
-_NOT_ARGUMENTS = ("number", "by", "settings", "omitted", "version")
+_NOT_ARGUMENTS = ("number", "by", "settings", "omitted", "version", "lease_objection")
 """The fields that an entry leaves out.  The answer to `config` lists the settings that change."""
 
 

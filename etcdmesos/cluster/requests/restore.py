@@ -69,10 +69,6 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.units import iso
 
-_LEASES_KEPT_NOTE = (
-    "locks and other leased keys are restored too, so a former leader of an application can take "
-    "over without an election; -without-leased prevents that"
-)
 _LEASES_DROPPED_NOTE = (
     "leases and their keys are left out, so applications lose their locks and elect their leaders "
     "again"
@@ -156,6 +152,8 @@ def handle_rollback(context: Context) -> Context:
     source = _requested_source(context)
     if isinstance(source, Reason):
         return reply_refused(context, source)
+    if objection := event_of(context, RestoreAsked).lease_objection:
+        return reply_refused(context, refusal(objection))
     answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
     if source.is_latest and source.at is None and model.settings.change_log_interval:
         # Without -at, a rollback restores only the snapshot, and ignores the change log.
@@ -171,7 +169,7 @@ def _requested_source(context: Context) -> Source | Reason:
     event = event_of(context, RestoreAsked)
     try:
         source = parse_backup_source(model, event.source)
-        source = evolve(source, at=event.at, without_leased=event.without_leased)
+        source = evolve(source, at=event.at, without_leased=bool(event.without_leased))
     except BadUsage as error:
         return refusal(str(error))
     return source_blocker(model, source) or moment_blocker(model, source, context.now) or source
@@ -222,7 +220,7 @@ def dry_run_of_restore(
     over_living: bool = False,
     now: float = 0.0,
     at: Moment | None = None,
-    without_leased: bool = False,
+    without_leased: bool | None = None,
 ) -> dict[str, Any]:
     """Describe what a restore would do now, without reading the backup target.
 
@@ -239,8 +237,6 @@ def dry_run_of_restore(
         steps = _restore_steps(model)
     if without_leased:
         steps += [_LEASES_DROPPED_NOTE, _LOCK_WARNING]
-    elif is_rollback:
-        steps.append(_LEASES_KEPT_NOTE)
     try:
         source = evolve(parse_backup_source(model, text), at=at)
         backup = _expected_backup(model, source, is_rollback=is_rollback)

@@ -723,4 +723,7 @@ class RestoreAsked(OperatorAsked):
     older: bool = False
     over_living: bool = False
     at: Moment | None = None
-    without_leased: bool = False
+    without_leased: bool | None = None
+    """None if the operator has not chosen."""
+    lease_objection: str = field(default="", metadata={DERIVED: True})
+    """Why a rollback needs that choice first, or why its backup cannot be compared."""

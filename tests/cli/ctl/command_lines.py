@@ -39,6 +39,7 @@ REQUESTS = {
     "restore -older": (e.RestoreAsked, {"older": True}),
     "restore -over-living": (e.RestoreAsked, {"over_living": True}),
     "restore -without-leased": (e.RestoreAsked, {"without_leased": True}),
+    "restore -without-leased=false": (e.RestoreAsked, {"without_leased": False}),
     "resume": (e.ResumeAsked, {}),
     "rollout start -without-backup": (e.RolloutAsked, {"action": "start", "without_backup": True}),
     "rollout undo": (e.RolloutAsked, {"action": "undo"}),

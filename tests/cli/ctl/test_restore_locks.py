@@ -25,6 +25,8 @@ LOCK, CHANGED_LOCK = (Entry(key=b"k", value=value, lease=7) for value in (b"a", 
         ([LOCK], [CHANGED_PLAIN], "overwritten", "deleted"),
         ([PLAIN], [CHANGED_LOCK], "overwritten", "overwritten"),
         ([LOCK], [LOCK], "", "deleted"),
+        ([LOCK], [Entry(key=b"k", value=b"a", lease=8)], "overwritten", "deleted"),
+        ([LOCK], [PLAIN], "overwritten", "deleted"),
         ([LOCK], [], "created", ""),
         ([], [LOCK], "deleted", "deleted"),
         ([PLAIN], [CHANGED_PLAIN], "", ""),
@@ -99,7 +101,6 @@ def test_restore_says_why_leased_keys_could_not_be_compared(capsys):
         ctl.run(["restore", "-over-living", "-dry-run"], cluster.environment)
     assert QUESTION in screen
     assert "could not be compared: this scheduler does not read backups" in screen
-    assert "take over without an election" in screen
     assert "could not be compared: this command needs the token" in capsys.readouterr().out
 
 

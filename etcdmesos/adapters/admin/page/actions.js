@@ -1,7 +1,7 @@
 // The operator's commands.  Each button opens a dialog, which shows the dry run if there is one.
 // Commands that can lose data also send for the cluster's name.
 import { h } from "./dom.js";
-import { compareLeases, leaseList } from "./leases.js";
+import { COMPARISON_TIMEOUT, compareLeases, leaseList } from "./leases.js";
 import { account, authorization, logIn, tokenField } from "./login.js";
 import { fixed, polled, request } from "./source.js";
 import { capital, sentence } from "./words.js";
@@ -169,6 +169,7 @@ const CONFIRMED = "cluster name"; // has a space, so it cannot clash with a para
 const literally = (text) => text.replace(/[^\w]/g, "\\$&").replaceAll("\\-", "-");
 
 const NEWEST = ["", "the member with the newest data"];
+const UNCHOSEN = ["", "restore them, unless that changes a running cluster's"];
 
 /** A parameter's options, as pairs of a value and its text.  Null for a text field. */
 function choices(name, schema, status) {
@@ -185,6 +186,7 @@ function choices(name, schema, status) {
       return [...new Set(chosen.operation.name === "release" ? [...former, ...silent] : silent)].map((one) => [one, one]);
     },
     size: () => [["", "choose"], ...[1, 2, 3, 4, 5, 6, 7].filter((size) => size !== status.cluster_size).map((size) => [size, size])],
+    without_leased: () => [UNCHOSEN, ["true", "drop them (-without-leased=true)"], ["false", "restore the old ones (-without-leased=false)"]],
     seconds: () => [[1800, "30 minutes"], [7200, "2 hours"], [28800, "8 hours"], [0, "until you resume"]],
     // Without a backup target, the operator types a URL.
     source: () => status.backups && [["latest", "the newest"], ...ownBackups(status).map((one) => [one.name, `${one.name}, revision ${one.revision}${one.undo ? " (undo backup)" : ""}`])],
@@ -197,7 +199,7 @@ function choices(name, schema, status) {
 }
 
 /** Labels for parameters whose names are unclear. */
-const FIELD_LABELS = { action: "Action", at: "Point in time", seconds: "Duration", size: "Members", source: "Backup" };
+const FIELD_LABELS = { action: "Action", at: "Point in time", seconds: "Duration", size: "Members", source: "Backup", without_leased: "Leased keys" };
 
 function field(name, schema, status, redraw) {
   if (name === "cluster") return null; // typed to confirm
@@ -208,12 +210,12 @@ function field(name, schema, status, redraw) {
     return h("fieldset", { key: name }, h("legend", {}, capital(name)), found.length ? found.map(([value, text]) =>
       h("label", { class: "inline", key: value }, h("input", { type: "checkbox", name, value, oninput: changed }), text)) : "There are no members to choose from.");
   }
-  if (schema.type === "boolean") return h("label", { class: "inline", key: name }, h("input", { type: "checkbox", name, oninput: changed }), capital(schema.description));
+  if (schema.type === "boolean" && found === null) return h("label", { class: "inline", key: name }, h("input", { type: "checkbox", name, oninput: changed }), capital(schema.description));
   if (found === null) return h("label", { key: name }, FIELD_LABELS[name] ?? capital(name), h("input", { name, oninput: changed, placeholder: schema.default, autocomplete: "off" }), hint);
   // Keep the selection when the options change, as they do after a new backup.
   const selected = document.getElementById("action")?.elements[name]?.value ?? String(found[0][0]);
   return h("label", { key: name }, FIELD_LABELS[name] ?? capital(name),
-    h("select", { name, oninput: changed, ".value": selected, required: found[0] !== NEWEST }, found.map(([value, text]) => h("option", { key: String(value), value }, text))));
+    h("select", { name, oninput: changed, ".value": selected, required: ![NEWEST, UNCHOSEN].includes(found[0]) }, found.map(([value, text]) => h("option", { key: String(value), value }, text))));
 }
 
 /** The operation's parameters: the preset ones and those in the form. */
@@ -225,7 +227,8 @@ function parameters(status) {
     if (name === "cluster") given[name] ??= status.cluster_name;
     else if (schema.type === "array") given[name] = inputs.filter((one) => one.checked).map((one) => one.value);
     else if (!inputs.length) continue;
-    else if (schema.type === "boolean") given[name] = inputs[0].checked;
+    else if (inputs[0].type === "checkbox") given[name] = inputs[0].checked;
+    else if (schema.type === "boolean" && inputs[0].value) given[name] = inputs[0].value === "true";
     else if (inputs[0].value.trim()) given[name] = schema.type === "integer" ? Number(inputs[0].value) : inputs[0].value.trim();
   }
   return given;
@@ -277,6 +280,7 @@ async function send(status, redraw) {
     method: "POST",
     headers: { ...authorization(), "Content-Type": "application/json" },
     body: JSON.stringify(given),
+    ...(given.over_living && { signal: AbortSignal.timeout(COMPARISON_TIMEOUT) }),
   });
   busy = false;
   if (found.status === 0) found.body.detail += "  Check the events to see whether the command was accepted.";

@@ -4,7 +4,7 @@ import { account, authorization } from "./login.js";
 import { request } from "./source.js";
 import { capital } from "./words.js";
 
-const TIMEOUT = 180_000; // milliseconds; the scheduler reads the backup and the whole cluster
+export const COMPARISON_TIMEOUT = 180_000; // milliseconds; the scheduler reads the backup and the whole cluster
 
 let previous = Promise.resolve(); // the scheduler runs one comparison at a time
 
@@ -12,7 +12,7 @@ let previous = Promise.resolve(); // the scheduler runs one comparison at a time
 export function compareLeases(query, wanted) {
   previous = previous.then(async () => {
     if (!wanted()) return null;
-    const { ok, body } = await request(`v1/operations/restore/leased-keys?${query}`, { headers: authorization(), signal: AbortSignal.timeout(TIMEOUT) });
+    const { ok, body } = await request(`v1/operations/restore/leased-keys?${query}`, { headers: authorization(), signal: AbortSignal.timeout(COMPARISON_TIMEOUT) });
     if (!ok) return { lines: [`the leased keys could not be compared: ${body.detail}`], harmless: false };
     return { lines: body.lines, harmless: body.overwritten.count + body.created.count + body.deleted.count === 0 };
   });
