@@ -10,6 +10,7 @@ from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import LoadMonitor
 from etcdmesos.adapters.admin.member_logs import MemberLogs
 from etcdmesos.adapters.admin.operations import CheckSettings, Operator
+from etcdmesos.adapters.admin.posts import Snapshot
 from etcdmesos.adapters.admin.proxy_connections import refuses_handshake
 from etcdmesos.adapters.admin.routes import admin_app
 from etcdmesos.adapters.admin.step_log import step_log
@@ -37,7 +38,7 @@ class AdminInterface:
     ) -> None:
         """`model` returns the current model, on any thread."""
         self._setup = setup
-        self._model_and_time = lambda: (model(), time.monotonic())
+        self._model_and_time: Snapshot = lambda: (model(), time.monotonic())
         self._events = EventLog()
         self._log_step = step_log(self._events)
         self._event_saver = None if history is None else EventKeeper(self._events, history)
@@ -69,7 +70,10 @@ class AdminInterface:
         identity = None
         if config.admin_tls and (authority := setup.certificates.authority):
             identity = admin_identity(authority, addresses.listen, addresses.advertised)
-        operator = Operator(runtime.post, check_settings)
+        leased = LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity)
+        operator = Operator(
+            runtime.post, check_settings, lambda ask: leased.objection(*self._model_and_time(), ask)
+        )
         runtime.attach(operator)
         logins = (setup.master.credentials, config.mesos_cert_file, setup.etcd_user)
         app = admin_app(
@@ -82,7 +86,7 @@ class AdminInterface:
             stalled_seconds=lambda: runtime.stalled_seconds,
             logs=MemberLogs(sandboxes, requires_token=any(logins) or bool(config.ca_cert_file)),
             measured=self._load_monitor.to_json,
-            leased=LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity),
+            leased=leased,
         )
         server = HttpServer(
             app,
