@@ -282,7 +282,7 @@ class Code(enum.Enum):
         "cannot tell whether agents have this cluster's data, because the Mesos master hides "
         "reservations or tasks: allow the scheduler's principal {acls} in the master's ACLs[; if "
         "it has that permission, replace -rebuild-record with -restore-from=latest, or once with "
-        "-uninstall={cluster}]"
+        "-uninstall={cluster}][; if the cluster never had volumes, you can {instead}]"
     )
     RECORD_REBUILT = (
         "rebuilt the record with a cluster size of {size}; any applied settings were lost, and "
