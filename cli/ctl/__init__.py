@@ -296,8 +296,9 @@ _SET_UP = (
     Command("init", _INIT, "create a cluster's configuration, secrets and units", ("dir",),
             get_extra_flags=lambda module: module.FLAGS,
             get_file_reader=lambda module: module.read_file,
-            details="The cluster gets TLS and encrypted backups, and with -mesos-role also "
-            "persistent volumes.  -master and -backup-url are required.  Any other flag of the "
+            details="The cluster gets TLS, encrypted backups, and unless -volume-size=0, its own "
+            "Mesos role and persistent volumes.  "
+            "-master and -backup-url are required.  Any other flag of the "
             "scheduler is written to the configuration.  No file is overwritten.",
             example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
             "-backup-url=s3://backups/etcd", offline=True),

@@ -25,7 +25,7 @@ from .output import Line, Output
 
 FLAGS = (
     *optional_scheduler_flags(
-        shown=("master", "cluster-name", "backup-url", "mesos-role", "reseed-policy")
+        shown=("master", "cluster-name", "backup-url", "mesos-role", "volume-size", "reseed-policy")
     ),
     f.Flag("service-user", f.text, "", "user who runs the systemd units and owns the secrets",
            unset="etcd-mesos if it exists and you are root, otherwise you"),

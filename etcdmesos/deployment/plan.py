@@ -14,7 +14,7 @@ from etcdmesos.adapters.certificates.authority import new_authority
 from etcdmesos.adapters.processes.programs import etcd_version
 from etcdmesos.certificates.contents import CA_LIFETIME, CLOCK_SKEW_SECONDS
 from etcdmesos.config.default_places import default_record_url
-from etcdmesos.config.master import master_hosts, zookeeper_url
+from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
 from etcdmesos.config.programs import find_etcd
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import reject_private_key
@@ -22,6 +22,7 @@ from etcdmesos.deployment.account import Account
 from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.etcd.versions import format_version, loses_writes
+from etcdmesos.flags import mebibytes
 
 _REQUIRED = {
     "master": "the Mesos master's host:port or zk://…/mesos",
@@ -64,13 +65,24 @@ def with_defaults(user_flags: FlagTexts) -> FlagTexts:
             raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
     if ("ca-cert-file" in user_flags) != ("ca-key-file" in user_flags):
         raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
-    defaults = {"admin-tls": "true", **_FILE_NAMES}
-    if user_flags.get("mesos-role", "*") != "*" and "volume-size" not in user_flags:
-        defaults["volume-size"] = "4GB"
+    defaults = {"admin-tls": "true", **_FILE_NAMES, **volume_defaults(user_flags)}
     with suppress(BadUsage):  # `check` reports that etcd is missing
         defaults["etcd-bin"] = os.path.abspath(find_etcd(""))  # systemd has another PATH
     # `user_flags` comes first to keep the order of its keys, and last so that its values win.
     return {**user_flags, **defaults, **user_flags}
+
+
+def volume_defaults(user_flags: FlagTexts) -> dict[str, str]:
+    """Return the flags that give a new cluster its own role and volumes, unless it is to have none.
+
+    `user_flags` must be valid, and are to override the result.
+    """
+    size = str(user_flags.get("volume-size", "4GB"))
+    if user_flags.get("mesos-role") == "*" or not mebibytes(size):
+        return {}
+    cluster = str(user_flags.get("cluster-name", "default"))
+    role = framework_name(cluster, str(user_flags.get("framework-name", "")))
+    return {"mesos-role": role, "volume-size": size, "sandbox-disk-limit": "512MB"}
 
 
 def plan(
@@ -96,8 +108,6 @@ def plan(
         "backup-private-key-file": age.new_key_file().encode(),
     }
     settings.setdefault("mesos-user", _members_user(config, account))
-    if config.volume_size:
-        settings.setdefault("sandbox-disk-limit", "512MB")
     if not config.zk_framework_persist:
         settings["zk-framework-persist"] = url = default_record_url(config, str(folder))
         # A path that the operator chose may be shared, and a new password would lock others out.

@@ -67,6 +67,7 @@ from etcdmesos.etcd.versions import format_version
 from etcdmesos.loggers import collect_warnings, get_logger
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.possible_offers import MasterPolicy
+from etcdmesos.mesos.roles import NO_ROLE
 from etcdmesos.units import iso
 
 log = get_logger(__name__)
@@ -269,7 +270,8 @@ class _Preflight:
         self._policy = room.read_policy(self._reader)
         if not self._policy.allows(config.mesos_role):
             message = f"-mesos-role={config.mesos_role} is not among the master's --roles"
-            raise Problem(message, "add it there, or choose another role")
+            instead = f", or for a new cluster {NO_ROLE}" if config.volume_size else ""
+            raise Problem(message, f"add it there, or choose another role{instead}")
         return f"{leader} accepts requests from this scheduler"
 
     def _check_record(self) -> str:

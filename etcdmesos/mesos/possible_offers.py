@@ -5,6 +5,7 @@ TypeError or ValueError if the body is invalid.
 """
 
 import json
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -135,6 +136,16 @@ class MasterPolicy:
     roles: tuple[str, ...] = ()
     filters_gpus: bool = True
     region: str = ""
+    acls: str = ""
+    """In the text format of protocol buffers."""
+
+    def permits(self, acl: str, principal: str, role: str) -> bool:
+        """Return whether `acl` lets `principal` use `role`.  The first matching rule decides."""
+        rule = rf"^{acl} {{\s*principals {{(.*?)^  }}\s*roles {{(.*?)^  }}"
+        for principals, roles in re.findall(rule, self.acls, re.DOTALL | re.MULTILINE):
+            if _covers(principals, principal) and _covers(roles, role):
+                return "type: NONE" not in principals + roles
+        return "permissive: false" not in self.acls
 
     def allows(self, role: str) -> bool:
         """Return whether the master accepts `role`.  Without --roles, it accepts every role."""
@@ -143,6 +154,13 @@ class MasterPolicy:
     def is_remote(self, agent: Offer) -> bool:
         """Return whether the agent is in a different region than the master."""
         return bool(self.region) and agent.region not in ("", self.region)
+
+
+def _covers(entity: str, name: str) -> bool:
+    """Return whether a rule's principals or roles match `name`.  "a/%" is every role below "a"."""
+    values = re.findall('values: "(.*)"', entity)
+    is_below = any(value.endswith("/%") and name.startswith(value[:-1]) for value in values)
+    return is_below or name in values or "type: ANY" in entity or "type: NONE" in entity
 
 
 class PolicyParser:
@@ -163,4 +181,5 @@ class PolicyParser:
             roles=tuple(filter(None, flags.get("roles", "").split(","))),
             filters_gpus=flags.get("filter_gpu_resources") != "false",
             region=domain.get("region", {}).get("name", ""),
+            acls=flags.get("acls", "") if flags.get("authorizers") == "local" else "",
         )

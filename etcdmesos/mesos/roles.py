@@ -1,4 +1,8 @@
-"""Validates role names by the rules of Mesos."""
+"""Validates role names by the rules of Mesos, and says how to do without what Mesos refuses."""
+
+NO_VOLUMES = "keep the data in sandboxes with -volume-size=0 -sandbox-disk-limit=4GB"
+"""The sandbox that `init` chooses beside a volume is too small for data."""
+NO_ROLE = f"{NO_VOLUMES} -mesos-role='*'"
 
 
 def role_error(role: str) -> str | None:

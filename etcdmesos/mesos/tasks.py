@@ -9,6 +9,7 @@ from attrs import field, frozen
 
 from etcdmesos.mesos.containers import Container
 from etcdmesos.mesos.resources import Json, Resource
+from etcdmesos.mesos.roles import NO_VOLUMES
 from etcdmesos.untrusted_text import truncate_text
 
 
@@ -214,6 +215,9 @@ _REMEDIES = {
     ),
     r"in HOST_PATH volume does not exist": (
         "if the agent's --work_dir has moved, make its former path a link to the new one"
+    ),
+    r"RESERVE_RESOURCES|CREATE_VOLUME": (
+        f"allow that for -mesos-authentication-principal in the master's ACLs, or {NO_VOLUMES}"
     ),
     r"Failed to chown": "-mesos-user must name an account that exists on the agents",
     r"REASON_CONTAINER_LIMITATION_MEMORY": "raise -sandbox-mem-limit for more memory",

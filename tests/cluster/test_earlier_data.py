@@ -6,7 +6,8 @@ from attrs import evolve
 from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_with_returned_data
 from etcdmesos.cluster.queries.new_cluster import hidden_volumes_blocker, new_cluster_blocker
 from etcdmesos.cluster.reason import Code
-from etcdmesos.cluster.state.record import DoubtfulVolume, Origin
+from etcdmesos.cluster.state.record import DoubtfulVolume, Origin, Record
+from etcdmesos.cluster.state.settings import RunMode
 from tests.cluster import make
 from tests.cluster.volume_records import subscribed_model
 
@@ -49,6 +50,17 @@ def test_volumes_count_as_hidden_only_once_the_role_has_a_framework(subscribed):
     state = evolve(make.master_state(), may_hide_volumes=True)
     blocker = hidden_volumes_blocker(with_master(model, state, subscribed=subscribed))
     assert (blocker is not None) == subscribed
+
+
+@pytest.mark.parametrize("mode", [RunMode.RUN, RunMode.REBUILD])
+def test_only_a_new_cluster_is_advised_to_do_without_hidden_volumes(mode):
+    settings = evolve(make.settings(volumes=True), run_mode=mode)
+    model = subscribed_model(
+        Record(cluster_name="c", framework_name="etcd-c", target_size=3), settings=settings
+    )
+    state = evolve(make.master_state(), may_hide_volumes=True)
+    blocker = hidden_volumes_blocker(with_master(model, state))
+    assert ("-volume-size=0" in str(blocker)) == (mode is RunMode.RUN)
 
 
 def blocked_by_lost_member(missing_volumes=(), **changes):

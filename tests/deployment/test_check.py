@@ -62,7 +62,7 @@ def master(tmp_path_factory):
         "credentials": str(folder / "credentials"),
         "authenticate_http_frameworks": "true",
         "http_framework_authenticators": "basic",
-        "roles": "etcd",
+        "roles": "etcd-shop",
     }
     with real_mesos.mesos(folder, agents=2, master=flags) as mesos:
         until(lambda: len(master_state(mesos.master.address)["slaves"]) == 2, "the agents register")
@@ -127,7 +127,7 @@ def test_the_check_command_passes_a_valid_setup_and_leaves_no_files_znodes_or_fr
             "secrets": ("-admin-token-file=missing", "No such file", "openssl rand"),
             "certificates": ("-ca-key-file=proxy.key", "does not match", "ca init"),
             "etcd": ("-etcd-bin=/bin/true", "is not etcd", "check -etcd-bin"),
-            "disks": ("-sandbox-disk-limit=100MB", "too small", "set at least"),
+            "disks": ("-volume-size=10MB", "too small", "set at least"),
             "master": ("-mesos-authentication-secret-file=wrong", "401", "its credentials"),
             "record": ("-zk-framework-persist=file://$PWD/right", "cannot write", "give it to"),
             "backups": ("-backup-url=file://$PWD/right", "not a directory", "check -backup-url"),
@@ -353,7 +353,7 @@ def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(conf
     applied = ClusterConfig(failover_timeout_seconds=30, etcd_option=("removed-option=1",))
     record = evolve(RECORD, served=True, target_size=2, config=applied)
     ZooKeeperStore(*zookeeper, "etcd-shop").save(record)
-    lines = check(config, "-probe-interval-seconds=1m", "-auto-reseed=false")
+    lines = check(config, "-probe-interval-seconds=1m", "-auto-reseed=false", "-volume-size=0")
     assert "-cluster-size=2 is even" in lines["settings"]
     assert "Mesos would kill the cluster" in lines["settings"]
     assert "-member-timeout" not in lines["settings"]
@@ -374,7 +374,8 @@ def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):
     (tmp_path / "ca.key").write_bytes(authority.key)
     (tmp_path / "token").chmod(0o644)
     shutil.copytree(OLD_REPOSITORY, tmp_path / "backups")
-    lines = check(config, "-cluster-size=2", "-backup-private-key-file=", "-sandbox-disk-limit=256")
+    small_disk = ("-volume-size=0", "-sandbox-disk-limit=256")
+    lines = check(config, "-cluster-size=2", "-backup-private-key-file=", *small_disk)
     expected = {
         "settings": "chmod o=",
         "certificates": "expires at",

@@ -51,7 +51,7 @@ def test_the_generated_config_folder_still_works_after_it_is_moved(tmp_path):
     (private,) = setup.backups.private_keys.read()
     assert setup.backups.public_keys == (age.public_key_of(private),)
     assert setup.config.zk_framework_persist == "zk://zk1:2181,zk2:2181/dc/etcd-mesos-shop"
-    assert (warnings(setup.config), setup.config.volume_size) == ([], 0)
+    assert (warnings(setup.config), setup.config.volume_size) == ([], 4096)
     assert "Keep a copy of all these files off site" in output
     assert "also needs credentials for S3" in output
     public = output + "".join(p.read_text() for p in folder.iterdir() if p.name not in SECRETS)
@@ -229,17 +229,25 @@ def test_init_adds_no_credentials_to_an_explicitly_given_zookeeper_path(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("flags", "sizes"),
-    [((), (4096, 512)), (("-volume-size=8GB",), (8192, 512)), (("-volume-size=0",), (0, 4096))],
+    ("flags", "chosen"),
+    [
+        ("", ("etcd-shop", 4096, 512)),
+        ("-framework-name=west", ("west", 4096, 512)),
+        ("-mesos-role=etcd", ("etcd", 4096, 512)),
+        ("-volume-size=8GB -sandbox-disk-limit=1GB", ("etcd-shop", 8192, 1024)),
+        ("-volume-size=0", ("*", 0, 4096)),
+        ("-volume-size=0MB -mesos-role=etcd", ("etcd", 0, 4096)),
+        ("-mesos-role=*", ("*", 0, 4096)),
+    ],
 )
-def test_init_enables_persistent_volumes_if_a_mesos_role_is_given(tmp_path, flags, sizes):
-    """`sizes` are the volume size and the sandbox's disk limit in MiB.
+def test_init_chooses_a_role_and_volumes_unless_flags_say_otherwise(tmp_path, flags, chosen):
+    """`chosen` is the role, and the volume size and the sandbox's disk limit in MiB.
 
     The sandbox needs less disk if the data is on a volume.
     """
-    init(tmp_path, *INIT_FLAGS, "-mesos-role=etcd", *flags)
+    init(tmp_path, *INIT_FLAGS, *flags.split())
     config = setup_from(tmp_path).config
-    assert (config.volume_size, config.sandbox_disk_limit) == sizes
+    assert (config.mesos_role, config.volume_size, config.sandbox_disk_limit) == chosen
 
 
 def test_init_writes_extra_scheduler_flags_to_the_config_file_unchanged(tmp_path):

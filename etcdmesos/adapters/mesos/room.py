@@ -22,6 +22,7 @@ from etcdmesos.mesos.master_state import GPUS, MasterState
 from etcdmesos.mesos.offers import MachineWindow, Offer, ScheduleParser
 from etcdmesos.mesos.possible_offers import MasterPolicy, OffersParser, PolicyParser
 from etcdmesos.mesos.resources import scalar_total
+from etcdmesos.mesos.roles import NO_ROLE, NO_VOLUMES
 
 log = get_logger(__name__)
 
@@ -90,6 +91,8 @@ def check_capacity(
     if free_slots < missing:
         capacity = len(placed) + free_slots
         raise NoRoom(f"room for only {capacity} of {size} members ({details})", REMEDY)
+    if missing and settings.volumes:
+        _check_acls(model, policy, offers)
     _check_quota(model, state.quota_left, offers, missing, bootstrap=not placed)
     fits = f"room for {size} of {size} members"
     if free_slots == missing and (misfits := _misfits(model, agents)):
@@ -98,6 +101,20 @@ def check_capacity(
     elif free_slots == missing:
         log.warning("%s, but none for a spare (%s): add an agent", fits, details)
     return f"{fits}, and for a spare ({details})"
+
+
+def _check_acls(model: Model, policy: MasterPolicy, offers: Sequence[Offer]) -> None:
+    """Raise NoRoom if the master's ACLs deny what a member with a volume needs."""
+    principal, role = model.settings.principal, model.settings.role
+    acls = ["register_frameworks", "create_volumes"]
+    if all(r.tags.get("role", "*") == "*" for offer in offers for r in offer.resources):
+        acls.append("reserve_resources")  # no agent has a static reservation
+    if denied := [acl for acl in acls if not policy.permits(acl, principal, role)]:
+        who = principal or "a scheduler without -mesos-authentication-principal"
+        raise NoRoom(
+            f"the master's ACLs deny {', '.join(denied)} in role {role} to {who}",
+            f"allow that, or for a new cluster {NO_ROLE if acls[0] in denied else NO_VOLUMES}",
+        )
 
 
 def _misfits(model: Model, agents: Sequence[Offer]) -> list[str]:

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.membership.new_agents import has_new_agent
 from etcdmesos.cluster.missing_data import search_again_after_agent_change
-from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new
+from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new, starts_with_volumes
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -20,6 +20,7 @@ from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
 from etcdmesos.cluster.volumes import save_unknown_volumes
 from etcdmesos.mesos.master_state import MasterState
+from etcdmesos.mesos.roles import NO_ROLE
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
@@ -143,6 +144,7 @@ def handle_framework_refused(context: Context) -> Context:
     The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
     the operator can see the status and decide.  It registers a new framework instead if the record
     has no cluster yet, if it has just been started with -rebuild-record, or for an uninstall.
+    A new cluster with volumes also waits if its role is refused, which `init` may have chosen.
     """
     message = event_of(context, e.FrameworkRefused).message
     record = context.model.record
@@ -158,6 +160,8 @@ def handle_framework_refused(context: Context) -> Context:
         if has_cluster:
             context = context.update_record(first_framework_id=record.installation_id)
         return schedule_resubscribe(context.update_record(framework_id=""), message)
+    if starts_with_volumes(context.model) and "role" in message.lower():
+        return schedule_resubscribe(context, f"{message}: allow that on the masters, or {NO_ROLE}")
     return context.emit(
         c.Exit(status=1, reason=f"the Mesos master refused this framework: {message}")
     )

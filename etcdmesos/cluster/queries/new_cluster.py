@@ -6,7 +6,9 @@ from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
+from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.mesos.resources import Claim
+from etcdmesos.mesos.roles import NO_VOLUMES
 
 
 def is_new(record: Record) -> bool:
@@ -74,7 +76,15 @@ def hidden_volumes_blocker(model: Model) -> Reason | None:
     uses_volumes = model.settings.volumes or any(copy.member.volume_size for copy in copies)
     # Only once the role has a framework can the master show that ACLs do not hide the role.
     is_hidden = model.mesos.subscribed and state is not None and state.may_hide_volumes
-    return Reason(Code.DATA_HIDDEN, acls=("view_roles",)) if uses_volumes and is_hidden else None
+    instead = NO_VOLUMES if starts_with_volumes(model) and not copies else ""
+    hidden = Reason(Code.DATA_HIDDEN, acls=("view_roles",), instead=instead)
+    return hidden if uses_volumes and is_hidden else None
+
+
+def starts_with_volumes(model: Model) -> bool:
+    """Return whether a new cluster is to get volumes.  It can still do without them."""
+    is_normal_run = model.settings.run_mode is RunMode.RUN
+    return is_normal_run and model.settings.volumes is not None and is_new(model.record)
 
 
 def given_up_origins(model: Model) -> set[str]:
