@@ -43,6 +43,7 @@ from etcdmesos.config.programs import program_folder
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_warnings import warnings
 from etcdmesos.config.target import TargetConfig, target_access
+from etcdmesos.deployment.plan import volume_defaults
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.local_mesos import apache as apache_mesos
 from etcdmesos.local_mesos import embedded
@@ -101,6 +102,7 @@ GENERATED_DEFAULTS = {
     "zk-framework-persist": "in -work-dir",
     "state-dir": "in -work-dir",
     "admin-token-file": "a generated token",
+    **dict.fromkeys(("mesos-role", "volume-size", "sandbox-disk-limit"), "as init chooses it"),
 }
 FORWARDED_FLAGS = tuple(
     evolve(flag, unset=GENERATED_DEFAULTS.get(flag.name, flag.unset))
@@ -141,6 +143,11 @@ def run(arguments: list[str]) -> int:
         signal.signal(number, _interrupt)
     if values["mesos_only"]:
         return _run_cluster(values, None)
+    given = {name: setting.text for name, setting in values.settings.items() if setting.text}
+    defaults = volume_defaults(given)
+    for flag in FORWARDED_FLAGS:
+        if flag.name in defaults and flag.name not in given:
+            values[flag.key] = flag.kind(defaults[flag.name])
     # If another program took this port, we would poll it instead of the scheduler.
     with reserve_port("127.0.0.1", values["admin_port"]) as admin_socket:
         values["admin_port"] = admin_socket.getsockname()[1]

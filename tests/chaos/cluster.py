@@ -39,6 +39,8 @@ PENDING_REQUEST_REASONS = {"rolling", "member_to_replace", "member_to_restart"}
 ROOT = ("root", "a-password")
 OLD, NEWEST = VERSIONS
 VOLUMES = ("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB")
+VOLUME_SHARE = 0.8
+"""Most clusters have volumes, as those from `init` do."""
 
 
 @frozen
@@ -57,7 +59,7 @@ class ClusterKind:
         choice = random.Random(seed).choice(
             [*product((3, 5), (OLD, NEWEST), off_and_on, off_and_on)]
         )
-        return cls(*choice, volumes=random.Random(f"{seed}/volumes").random() < 0.5)
+        return cls(*choice, volumes=random.Random(f"{seed}/volumes").random() < VOLUME_SHARE)
 
     def __str__(self) -> str:
         features = {"TLS": self.tls, "users": self.users, "volumes": self.volumes}

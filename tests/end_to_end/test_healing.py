@@ -29,8 +29,8 @@ from tests.support.waiting import LIMIT, TimedOut
 def cluster_with_key(
     folder: Path, *flags: str, size: int = 3, spare: int = 2
 ) -> Iterator[RealCluster]:
-    """Start a cluster with one key and `spare` extra agents.  `flags` go to `local_cluster`."""
-    flags = (f"-agents={size + spare}", "-member-timeout=10", FAST_PROBES, *flags)
+    """Start a cluster with one key, sandboxes and `spare` extra agents, by `local_cluster`."""
+    flags = (f"-agents={size + spare}", "-volume-size=0", "-member-timeout=10", FAST_PROBES, *flags)
     with local_cluster(folder, *flags, size=size) as cluster:
         cluster.etcdctl("put", "key", "kept")
         yield cluster

@@ -78,16 +78,13 @@ def test_the_control_api_injects_and_repairs_agent_and_master_faults(
 
 def test_a_member_restarts_from_its_volume_on_the_embedded_mesos(tmp_path: Path) -> None:
     """The cluster has only one member, so the data can come only from the persistent volume."""
-    flags = (
-        *("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}"),
-        *("-mesos-role=etcd", "-volume-size=512MB", "-sandbox-disk-limit=256MB"),
-    )
+    flags = ("-agents=1", "-cluster-size=1", f"-etcd-bin={binary('3.5.30')}")
     with etcd_mesos_local(tmp_path, *flags, mesos="embedded") as daemon:
         url = daemon.wait_for("client endpoints: ")
         put(url, "greeting", "hello")
         executor, etcd = executor_process(tmp_path, "etcd-1"), etcd_process(tmp_path, "etcd-1")
         data = Path(f"/proc/{executor}/cwd/data/etcd-1").resolve()
-        assert data.is_relative_to(tmp_path / "run/mesos/agent1/volumes/roles/etcd")
+        assert data.is_relative_to(tmp_path / "run/mesos/agent1/volumes/roles/etcd-default")
         os.kill(executor, signal.SIGKILL)
         until(lambda: not Path(f"/proc/{etcd}").exists(), "etcd has exited")
         until(

@@ -148,6 +148,7 @@ def test_check_compares_the_settings_with_the_running_cluster(cluster, tmp_path)
         *(f"-zk-framework-persist=file://{cluster.folder}/run/record", user_flag(tmp_path)),
         *(f"-backup-url=file://{cluster.folder}/backups", "-admin-port=0", "-artifact-port=0"),
         *(f"-executor-bin={BIN}/etcd-mesos-executor", *cluster.tls.scheduler_flags),
+        *("-mesos-role=etcd-default", "-volume-size=4GB", "-sandbox-disk-limit=512MB"),
         "-backup-interval=10h",
     )
 
