@@ -13,7 +13,7 @@ from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.client.admin import Client
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.deployment.account import Account
-from etcdmesos.deployment.config_text import RESEED_POLICIES, FlagTexts
+from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.deployment.folder import ClusterFolder, create
 from etcdmesos.deployment.plan import file_name
 from etcdmesos.errors import BadUsage
@@ -25,7 +25,7 @@ from .output import Line, Output
 
 FLAGS = (
     *optional_scheduler_flags(
-        shown=("master", "cluster-name", "backup-url", "mesos-role", "volume-size", "reseed-policy")
+        shown=("master", "cluster-name", "backup-url", "mesos-role", "volume-size")
     ),
     f.Flag("service-user", f.text, "", "user who runs the systemd units and owns the secrets",
            unset="etcd-mesos if it exists and you are root, otherwise you"),
@@ -97,8 +97,6 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
     if folder.restore_also_needs:
         yield Line(f"A restore at another site also needs {folder.restore_also_needs}.")
     yield Line()
-    yield from _reseed_policy_lines(folder)
-    yield Line()
     yield Line(f"The scheduler stores its record in {folder.record_url}.")
     if folder.record_url.startswith("zk://"):
         yield Line("For each standby, copy the folder to the same path there (rsync -a).")
@@ -123,17 +121,6 @@ def _summary(folder: ClusterFolder, account: Account) -> Iterator[Line]:
                 f"{prefix}-cert-file and {prefix}-key-file in proxy.yaml."
             )
     yield Line(f"Renew proxy.crt before {iso(folder.proxy_valid_until).partition('T')[0]}.")
-
-
-def _reseed_policy_lines(folder: ClusterFolder) -> Iterator[Line]:
-    """Yield the lines that say what the scheduler will do when a majority is unreachable."""
-    policy = folder.reseed_policy
-    meaning = RESEED_POLICIES[policy]
-    if not folder.auto_reseed:
-        meaning = "With auto-reseed: false, only etcd-mesos-ctl reseed starts a reseed."
-    yield Line(f"The reseed policy is {policy}.  {meaning}")
-    if folder.auto_reseed and policy != "proven":
-        yield Line("To prevent that, set reseed-policy: proven in scheduler.yaml.", BOLD)
 
 
 def _next_steps(folder: ClusterFolder, account: Account) -> Iterator[Line]:

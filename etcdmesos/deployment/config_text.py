@@ -11,31 +11,6 @@ FlagTexts = Mapping[str, str | tuple[str, ...]]
 Sections = Mapping[str, tuple[str, ...]]
 """Each comment has the prefixes of the keys that follow it."""
 
-RESEED_POLICIES = {
-    "timeout": (
-        "If a majority of the members is unreachable for reseed-timeout, the scheduler starts a "
-        "new cluster from a survivor.  That can lose writes, and a partition can end in two "
-        "clusters."
-    ),
-    "proven": (
-        "If a majority of the members is unreachable, the cluster stays down until they return or "
-        "you run etcd-mesos-ctl reseed.  A partition cannot end in two clusters by itself."
-    ),
-}
-"""What each value of -reseed-policy means for an operator."""
-_COMMENT_WIDTH = 98
-_RESEED_COMMENT = "\n".join(
-    [
-        "Availability or safety.  reseed-policy is one of these, and the default is timeout:",
-        *(
-            textwrap.fill(
-                meaning, _COMMENT_WIDTH, initial_indent=f"  {name:9}", subsequent_indent=" " * 11
-            )
-            for name, meaning in RESEED_POLICIES.items()
-        ),
-    ]
-)
-
 SCHEDULER: Sections = {
     "The cluster.  Its members run as mesos-user, which must exist on every agent.": (
         ("cluster-", "framework-", "master", "mesos-", "etcd-")
@@ -49,7 +24,6 @@ SCHEDULER: Sections = {
     ),
     "The admin interface and the dashboard.  Changes require the token.": ("admin-",),
     "Encrypted backups.  Restores and restore drills need the private key.": ("backup-",),
-    _RESEED_COMMENT: ("reseed-", "auto-reseed"),
 }
 PROXY: Sections = {
     "The cluster.": ("cluster-", "framework-", "master", "mesos-", "zk-"),
@@ -61,25 +35,19 @@ PROXY: Sections = {
 }
 
 
-def config_text(
-    program: str, sections: Sections, settings: FlagTexts, defaults: FlagTexts | None = None
-) -> str:
+def config_text(program: str, sections: Sections, settings: FlagTexts) -> str:
     """Return the YAML config file for `program`, with its settings grouped under comments.
 
-    `sections` maps each comment to the prefixes of the keys that belong under it.  The `defaults`
-    that `settings` lacks are commented out.  As settings, they would replace the scheduler's flags
-    when the file is applied.
+    `sections` maps each comment to the prefixes of the keys that belong under it.
     """
     text = f"# Keys are the flags of {program}.  Paths are relative to this file.\n"
-    remaining = {**(defaults or {}), **settings}
+    remaining = dict(settings)
     for comment, prefixes in {**sections, "Other settings.": ("",)}.items():
         keys = [key for prefix in prefixes for key in remaining if key.startswith(prefix)]
         if keys:
             text += f"\n{textwrap.indent(comment, '# ')}\n"
         for key in keys:
-            text += textwrap.indent(
-                _entry(key, remaining.pop(key)), "" if key in settings else "# "
-            )
+            text += _entry(key, remaining.pop(key))
     return text
 
 

@@ -46,7 +46,6 @@ class ClusterFolder:
     record_url: str
     members_user: str
     reseed_policy: str
-    auto_reseed: bool
     files: tuple[str, ...]
     proxy_files: tuple[str, ...]
     copies: Mapping[str, str]
@@ -86,8 +85,7 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
         for path, unit in (proxy_units | scheduler.units(account.name)).items():
             new_files.create_file(path, unit.encode())
         # This file is the last, so that no scheduler can start from an unfinished folder.
-        defaults = {"reseed-policy": setup.config.reseed_policy}
-        text = config_text(scheduler.program.name, SCHEDULER, settings, defaults)
+        text = config_text(scheduler.program.name, SCHEDULER, settings)
         new_files.create_file(scheduler.config_path, text.encode())
         _give_access(new_files, account, scheduler)
     proxy_files = (str(value) for flag, value in proxy_settings.items() if flag.endswith("-file"))
@@ -97,7 +95,6 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
         record_url=setup.config.zk_framework_persist,
         members_user=setup.task_user,
         reseed_policy=setup.config.reseed_policy,
-        auto_reseed=setup.config.auto_reseed,
         files=tuple(sorted(path.name for path in new_files.files)),
         proxy_files=(proxy.config_path.name, *proxy_files, *(path.name for path in proxy_units)),
         copies={

@@ -10,7 +10,6 @@ from etcdmesos.cluster.safety.gate import expired_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import CatalogueRead
 from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, to_manifest
-from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.statemachine.step import CommandFailed
 from tests.cluster import backed_up
 from tests.cluster.earlier_cluster import EARLIER_ORIGIN, OWN_FRAMEWORK

@@ -101,48 +101,20 @@ def test_the_guides_off_site_archive_has_every_file_that_the_configuration_names
     assert [name for name in named_files if not (folder / name).is_file()] == []
 
 
-def test_the_production_pages_command_chooses_the_proven_reseed_policy(tmp_path, monkeypatch):
+def test_the_production_pages_command_needs_no_flag_for_safety(tmp_path, monkeypatch):
     command = block_with("docs/guide/production.md", "etcd-mesos-ctl init")
     _program, _init, _folder, *flags = shlex.split(command.replace("\\\n", ""), comments=True)
     monkeypatch.chdir(tmp_path)
     Path("s3.key").write_text("KEY:SECRET")
-    output = " ".join(init("shop", *flags, CURRENT_USER_FLAG).split())
-    assert setup_from("shop").config.reseed_policy == "proven"
-    assert "The reseed policy is proven. If a majority" in output
-    assert "stays down until they return or you run etcd-mesos-ctl reseed" in output
-    assert "To prevent that" not in output
+    init("shop", *flags, CURRENT_USER_FLAG)
+    config = setup_from("shop").config
+    assert (config.reseed_policy, config.volume_size) == ("proven", 4096)
+    assert not re.search("-reseed-|-mesos-role|-volume-", command)
 
 
-@pytest.mark.parametrize(
-    ("flags", "policy", "line"),
-    [
-        ((), "timeout", "# reseed-policy: timeout"),
-        (("-reseed-policy=timeout",), "timeout", "reseed-policy: timeout"),
-        (("-reseed-policy=proven",), "proven", "reseed-policy: proven"),
-    ],
-)
-def test_the_file_has_the_reseed_policy_and_explains_both_values(tmp_path, flags, policy, line):
-    assert (
-        json.loads(init(tmp_path, *INIT_FLAGS, *flags, "-output=json"))["reseed_policy"] == policy
-    )
-    assert setup_from(tmp_path).config.reseed_policy == policy
-    text = (tmp_path / "scheduler.yaml").read_text()
-    assert re.search(f"\n#   timeout  If .*\n#   proven   If .*\n{line}\n", text, re.DOTALL)
-
-
-def test_init_warns_of_two_clusters_unless_reseeds_are_manual(tmp_path):
-    default = " ".join(init(tmp_path / "default", *INIT_FLAGS).split())
-    assert "The reseed policy is timeout." in default
-    assert "two clusters. To prevent that, set reseed-policy: proven" in default
-    assert "two clusters" not in " ".join(init(tmp_path, *INIT_FLAGS, "-auto-reseed=false").split())
-
-
-def test_the_default_reseed_policy_does_not_replace_a_flag_or_conflict_with_a_new_line(tmp_path):
-    init(tmp_path, *INIT_FLAGS)
-    file = tmp_path / "scheduler.yaml"
-    assert setup_of([f"-config={file}", "-reseed-policy=proven"]).config.reseed_policy == "proven"
-    assert "reseed-policy" not in yaml.safe_load(file.read_text())  # so `config apply` omits it
-    file.write_text(f"{file.read_text()}reseed-policy: proven\n")
+def test_the_file_leaves_the_reseed_policy_to_the_default(tmp_path):
+    assert json.loads(init(tmp_path, *INIT_FLAGS, "-output=json"))["reseed_policy"] == "proven"
+    assert "reseed-policy" not in yaml.safe_load((tmp_path / "scheduler.yaml").read_text())
     assert setup_from(tmp_path).config.reseed_policy == "proven"
 
 
