@@ -8,7 +8,7 @@ from typing import Any
 from attrs import field, frozen
 
 from etcdmesos.mesos import json_text
-from etcdmesos.mesos.resources import Json, Resource, ResourceTotals, resource_totals
+from etcdmesos.mesos.resources import Json, Resource, ResourceTotals, resource_totals, volume_id
 
 
 @frozen(kw_only=True)
@@ -79,6 +79,11 @@ class Offer:
     def totals(self) -> ResourceTotals:
         """Return the totals of the resources that any task may use.  Several planners need them."""
         return resource_totals(self.resources)
+
+    @cached_property
+    def volumes(self) -> tuple[Resource, ...]:
+        """Return the persistent volumes among the resources."""
+        return tuple(filter(volume_id, self.resources))
 
     @classmethod
     def from_json(cls, data: Json) -> Offer:

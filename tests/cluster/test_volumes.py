@@ -348,11 +348,11 @@ def test_status_says_whose_reservations_leave_too_little_room() -> None:
     assert "excluded=1 agent excluded by what framework fw has reserved" in stage.lines[-1]
 
 
-def test_a_restore_frees_disk_space_by_releasing_only_empty_volumes() -> None:
+def test_a_restore_gets_the_room_of_empty_volumes_only_from_release() -> None:
     """All members fail, and etcd-1 and etcd-2 report that their data is gone ("for good").
 
-    Their volumes are released only after the backup is checked, and a second search finds nothing.
-    Otherwise agents with room for one volume could not take a restore.  The volume of etcd-3 stays.
+    Their agents have room for one volume, and a second search finds nothing.  But the disks may
+    only be unmounted, so the volumes stay until the operator releases them.
     """
     stage = Stage()
     stage.play("given healthy role=etcd volume=512 backups=yes\ncatalogue 1800")
@@ -374,11 +374,10 @@ def test_a_restore_frees_disk_space_by_releasing_only_empty_volumes() -> None:
     stage.play(f"{offers}\ntick 12\n{offers}")
     assert stage.model.record.former_volumes == (), "the executors look again first"
     stage.play('failed etcd-1-2 etcd-2-2 ended="for good"\ntick 1')
+    assert stage.model.record.former_volumes == ()
+    stage.play("release etcd-1 etcd-2")
     record = stage.model.record
-    assert [(volume.member, volume.keep_until) for volume in record.former_volumes] == [
-        ("etcd-1", 0),
-        ("etcd-2", 0),
-    ]
+    assert [v.member for v in record.former_volumes if v.disposable] == ["etcd-1", "etcd-2"]
     assert [member.name for member in record.lost_members if member.volume_size] == ["etcd-3"]
 
 
