@@ -75,7 +75,9 @@ def _lost_machine_advice(status: Status, *, verbose: bool) -> list[Line]:
         return []
     remedy = Line(advice["remedy"], YELLOW)
     if not verbose:
-        return [remedy, Line("If they cannot return, status -v shows how to skip the wait.")]
+        hint = Line("If they cannot return, status -v shows how to skip the wait.")
+        # Without a countdown, the next step already names the machines.
+        return [remedy, hint] if status["next"] is None or status["next"]["at"] else [hint]
     commands = (Line(f"  {command}", no_wrap=True) for command in advice["commands"])
     alternatives = "Or use etcd-mesos-ctl declare-dead or reseed, first with -dry-run."
     return [remedy, Line(advice["text"]), *commands, Line(alternatives)]

@@ -19,7 +19,6 @@ from etcdmesos.cluster.state.constraints import first_violated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.offers import Offer
-from etcdmesos.mesos.resources import claims_in
 from etcdmesos.statemachine.asking import exponential_backoff
 
 FIRST_DIAGNOSIS_SECONDS = 30.0
@@ -110,7 +109,7 @@ def _shortage_reason(offer: Offer, shortages: Mapping[str, str], record: Record)
     if offer.agent_id not in shortages:
         return ""
     # A reservation for a member remains even after Mesos has removed its framework.
-    owners = (claim.framework_id for claim in claims_in(offer.resources))
+    owners = (claim.framework_id for claim in offer.claims)
     if other := next((owner for owner in owners if owner != record.installation_id), ""):
         return f"what framework {other} has reserved"
     return shortages[offer.agent_id]

@@ -232,7 +232,7 @@ def _offers_with_former_reservations(model: Model) -> Iterator[Offer]:
     """Yield the offers with resources of former members, except those held for new members."""
     owners = {(volume.framework_id, volume.member) for volume in model.record.former_volumes}
     for held in without(model.offers, *model.reserved_offers()).values():
-        claims = claims_in(held.offer.resources)
+        claims = held.offer.claims
         if any((claim.framework_id, claim.member) in owners for claim in claims):
             yield held.offer
 
@@ -243,7 +243,7 @@ def _offers_that_lack_a_volume(model: Model) -> Iterator[Offer]:
     awaited = (volume for volume in record.former_volumes if not volume.destroy_requested_at)
     claims = {volume.agent_id: record.claim_of(volume.member) for volume in awaited}
     offers = (held.offer for held in model.offers.values() if held.offer.agent_id in claims)
-    return (offer for offer in offers if claims[offer.agent_id] not in claims_in(offer.resources))
+    return (offer for offer in offers if claims[offer.agent_id] not in offer.claims)
 
 
 def _check_for_gone_agents(context: Context) -> Context:
@@ -368,8 +368,10 @@ def _is_gone(
         waiting_since = model.unix_time(max(model.mesos.subscribed_at, model.phase_since))
         return missing_at_uninstall and unix_now >= waiting_since + MISSING_VOLUME_TIMEOUT_SECONDS
     # The member never ran.  If its launch failed, the volume was never created, and its agent will
-    # never offer it although no task uses it.
-    return missing_at_uninstall or unix_now >= volume.since + OFFER_SEARCH_SECONDS
+    # never offer it although no task uses it.  An agent that was blocked first gets time to offer.
+    view = model.mesos.agents.get(volume.agent_id)
+    since = max(volume.since, model.settings.wall_clock + view.settled_at if view else 0.0)
+    return missing_at_uninstall or unix_now >= since + OFFER_SEARCH_SECONDS
 
 
 def _presumed_gone_at(model: Model, volume: FormerMemberVolume) -> float | None:

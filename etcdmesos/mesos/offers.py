@@ -8,7 +8,14 @@ from typing import Any
 from attrs import field, frozen
 
 from etcdmesos.mesos import json_text
-from etcdmesos.mesos.resources import Json, Resource, ResourceTotals, resource_totals, volume_id
+from etcdmesos.mesos.resources import (
+    Claim,
+    Json,
+    Resource,
+    ResourceTotals,
+    claims_in,
+    resource_totals,
+)
 
 
 @frozen(kw_only=True)
@@ -81,9 +88,9 @@ class Offer:
         return resource_totals(self.resources)
 
     @cached_property
-    def volumes(self) -> tuple[Resource, ...]:
-        """Return the persistent volumes among the resources."""
-        return tuple(filter(volume_id, self.resources))
+    def claims(self) -> list[Claim]:
+        """Return the owners of the resources that belong to a member."""
+        return claims_in(self.resources)
 
     @classmethod
     def from_json(cls, data: Json) -> Offer:

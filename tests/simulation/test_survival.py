@@ -187,7 +187,7 @@ def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size)
     A single member has no peer to take over when its disk is slow.
     """
     result = survival_of(failure, cluster_size=size, **FEW_PROBES)
-    assert not result.operator_actions
+    assert result.operator_actions == (("declare-dead",) if failure == "zone" else ())
     assert result.advice.flags == "-cluster-size=3"
     assert result.advice.effects.seconds_without_writes < 10
 

@@ -202,7 +202,8 @@ def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     assert world.status()["mark_gone"] is None
 
 
-def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
+def test_an_outage_is_one_incident_across_a_scheduler_failover(tmp_path):
+    world = ObservedWorld(tmp_path, reseed_policy="timeout")
     world.power_off_members("etcd-1", "etcd-2")
     world.run(120.0)
     since = world.status()["verdict"]["since"]
@@ -216,12 +217,13 @@ def test_an_outage_is_one_incident_across_a_scheduler_failover(world):
     assert incident["seconds_without_writes"] == pytest.approx(ended - began, abs=PROBE_SECONDS)
 
 
-def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(world):
+def test_incident_report_shows_data_loss_even_if_the_event_history_missed_it(tmp_path):
     """Two of three members lose power, and a reseed follows.
 
     A killed scheduler loses its last events, so the test drops the event about lost data.  The
     record must supply that fact.
     """
+    world = ObservedWorld(tmp_path, reseed_policy="timeout")
     world.power_off_members("etcd-1", "etcd-2")
     world.run(400.0)
     stored = [event for event in world.history() if "data" not in event["about"]]
@@ -385,8 +387,9 @@ def test_moving_the_leader_logs_no_outage(tmp_path, size):
         assert "-> degraded" not in event["text"] or "planned work" in event["text"]
 
 
-def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(world):
+def test_status_warns_of_possible_data_loss_until_the_operator_acknowledges_it(tmp_path):
     """The warning and the acknowledgement both survive a failover, which repeats no event."""
+    world = ObservedWorld(tmp_path, reseed_policy="timeout")
     world.power_off_members("etcd-1", "etcd-2")
     world.run(400.0)
     world.fail_over_scheduler()
@@ -433,13 +436,20 @@ def test_event_history_names_the_right_etcd_leader_across_a_restore(tmp_path, au
     assert sum("data" in event["about"] for event in world.history()) == 1
 
 
-def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_path):
-    world = ObservedWorld(tmp_path, cluster_size=7, agents=7, change_log_interval=10.0)
+@pytest.mark.parametrize("policy", ["proven", "timeout"])
+def test_status_fits_an_80_by_24_terminal_with_four_of_seven_members_down(tmp_path, policy):
+    options = {"cluster_size": 7, "agents": 7, "change_log_interval": 10.0}
+    world = ObservedWorld(tmp_path, reseed_policy=policy, **options)
     world.power_off_members("etcd-1", "etcd-2", "etcd-3", "etcd-4")
     world.run(100.0)
     lines = world.status_lines()
     assert sum(len(line) // 81 + 1 for line in lines) < 24  # a longer line wraps
-    assert max(map(len, lines[:2])) <= 80
+    assert len(lines[0]) <= 80
+    if policy == "timeout":
+        assert len(lines[1]) <= 80
+    else:
+        assert lines[1].startswith("Now: first start or reconnect")
+        assert any(line.endswith("run etcd-mesos-ctl reseed") for line in lines)
     assert any(line.endswith("more: run status -v") for line in lines)
     assert any("status -v shows how to skip the wait" in line for line in lines)
 

@@ -13,7 +13,6 @@ from etcdmesos.mesos.resources import (
     Resource,
     as_unreserved,
     claim_of,
-    claims_in,
     merge_scalars,
     volume_id,
 )
@@ -60,7 +59,7 @@ def lost_members_without_volume(model: Model, offers: Sequence[Offer]) -> frozen
 
 def _offered_claims(offers: Sequence[Offer]) -> set[Claim]:
     """Return the owners (claims) of the reservations and volumes in `offers`."""
-    return {claim for offer in offers for claim in claims_in(offer.resources)}
+    return {claim for offer in offers for claim in offer.claims}
 
 
 def _fits_after_release(model: Model, offers: Sequence[Offer], claims: Collection[Claim]) -> bool:

@@ -740,14 +740,14 @@ def release_resources(model: Model, offer: Offer, now: float) -> c.DestroyVolume
 
 def awaits_test_write(model: Model, offer: Offer, now: float) -> bool:
     """Return whether destroying a volume in `offer` lacks only a write committed since then."""
-    if not offer.volumes:
+    if not offer.claims:
         return False
     record, held = model.record, model.offers.get(offer.id)
     # Probes stay valid for some seconds, in which the cluster may have died.
     is_stale = held is not None and (model.write_probe.committed_at or 0.0) < held.since
     if not is_stale or not record.served or record.uninstalling:
         return False
-    owners = {claim.member for claim in claims_in(offer.volumes)}
+    owners = {claim.member for claim in claims_in(filter(volume_id, offer.resources))}
     volumes = (v for v in record.former_volumes if v.member in owners and not v.disposable)
     return any(allows(model, acts.DestroyVolume(v), now) for v in volumes)
 
