@@ -452,7 +452,9 @@ def test_data_of_restarted_members_survives_a_scheduler_state_rollback(
     assert_restarted_with_every_write(world)
 
 
-def cluster_whose_tasks_exited(*, new_master: bool, reboot: bool, **options: Any) -> World:
+def cluster_whose_tasks_exited(
+    *, new_master: bool, reboot: bool, new_id: bool = False, **options: Any
+) -> World:
     """Return a paused cluster whose executors were all killed.
 
     A new master lists no earlier task, and a rebooted agent shows no earlier sandbox.
@@ -467,7 +469,7 @@ def cluster_whose_tasks_exited(*, new_master: bool, reboot: bool, **options: Any
     if reboot:
         for host in hosts:
             world.mesos.power_off(host)
-            world.mesos.power_on(host)
+            world.mesos.power_on(host, new_id=new_id)
     if new_master:
         world.inject(MasterFailsOver(pick=0, seconds=1.0))
     world.run(60.0)
@@ -505,17 +507,23 @@ def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
     assert_restarted_with_every_write(world)
 
 
-def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
-    """All tasks have exited, and there are no volumes.
-
-    After a master failover and a reboot of the agents, Mesos shows neither the old tasks nor their
-    sandboxes.
-    """
+def test_a_rebuild_finds_the_sandboxes_of_unacknowledged_exits_after_a_reboot() -> None:
     world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
     world.records.restore(None)  # deletes the record
     world.restart_schedulers(run_mode=RunMode.REBUILD)
-    world.run(90.0)
-    assert "the record cannot be rebuilt" in status_text(world)
+    assert_restarted_with_every_write(world)
+
+
+def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
+    """All tasks have exited, and there are no volumes.
+
+    After a master failover, and with new IDs for the agents, Mesos shows neither the old tasks nor
+    their sandboxes.
+    """
+    world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True, new_id=True)
+    world.records.restore(None)  # deletes the record
+    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    run_until(world, lambda: "the record cannot be rebuilt" in status_text(world))
     assert not executors_by_member(world)
 
 

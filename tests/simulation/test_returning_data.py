@@ -89,7 +89,9 @@ def test_a_majority_that_returns_during_a_reseed_is_restarted_when_the_seed_fail
     The reseed must be abandoned, so that the original cluster recovers.
     """
     # The client does not write.
-    world = scenarios.cluster_with_recent_writes(size=5, write_pause=1000.0)
+    world = scenarios.cluster_with_recent_writes(
+        size=5, write_pause=1000.0, reseed_policy="timeout"
+    )
     majority = hosts_with_executors(world)[2:]
     for host in majority:
         world.mesos.power_off(host)
@@ -128,7 +130,7 @@ def test_a_reseed_completes_if_returning_agents_turn_out_to_have_no_member_data(
     Their agents have new IDs, so the members' earlier tasks stay unreachable.  The first reseed
     must succeed.
     """
-    world = scenarios.cluster_with_recent_writes(**VOLUMES)
+    world = scenarios.cluster_with_recent_writes(reseed_policy="timeout", **VOLUMES)
     for host in hosts_with_executors(world)[1:]:
         world.mesos.power_off(host)
         world.hosts[host].disk.unmount()

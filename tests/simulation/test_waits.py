@@ -142,7 +142,7 @@ def test_the_data_of_former_members_is_inspected_after_their_addresses_change() 
     They return with new addresses and agent IDs, and the scheduler must read the revision of their
     data.
     """
-    world = cluster_without_spare_agent(3, reseed_timeout=20.0)
+    world = cluster_without_spare_agent(3, reseed_policy="timeout", reseed_timeout=20.0)
     world.inject(AddressesChanged(pick=3, seconds=100.0))  # 3 spares one machine, and gives new IDs
     run_until(world, lambda: len(saved_record(world).leftovers) == 2)
     run_until(world, lambda: all(leftover.revision for leftover in saved_record(world).leftovers))

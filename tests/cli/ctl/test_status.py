@@ -35,7 +35,7 @@ from tests.cluster.setups import model_and_time_after
 from tests.cluster.story_files import opening_directives, story_blocks
 
 NO_SPACE = "given healthy\netcd etcd-1 etcd-2 etcd-3 nospace=etcd-1\ntick 3"
-SEED_SERVES = """given healthy reseed_timeout=20
+SEED_SERVES = """given healthy reseed_policy=timeout reseed_timeout=20
 etcd etcd-1 leader=none progress=lost
 unreachable etcd-2 etcd-3
 running etcd-1 healthy=false
@@ -352,9 +352,9 @@ def test_wait_prints_a_reseed_countdown_only_once(capsys):
 
     The scheduler's clock runs during the 3 s of the wait, so the number changes between polls.
     """
-    no_leader = "given healthy\netcd etcd-1 leader=none progress=lost\ntick 20"
+    no_leader = "given healthy reseed_policy=timeout\netcd etcd-1 leader=none progress=lost"
     majority_lost = "unreachable etcd-2 etcd-3\nrunning etcd-1 healthy=false\ntick 10"
-    model, model_time = model_and_time_after(f"{no_leader}\n{majority_lost}")
+    model, model_time = model_and_time_after(f"{no_leader}\ntick 20\n{majority_lost}")
     started = time.monotonic()
 
     class ModelsWithRunningClock:

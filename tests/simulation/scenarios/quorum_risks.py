@@ -199,7 +199,7 @@ def _four_of_five_members(cores: Cores | None) -> tuple[World, dict[str, str]]:
 
     No agent is free for a replacement.
     """
-    world = healthy_cluster(cores, agents=5)
+    world = healthy_cluster(cores, agents=5, reseed_policy="timeout")
     hosts = {
         name: executor.container.host.name for name, executor in executors_by_member(world).items()
     }
