@@ -127,7 +127,7 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     admin_token_file: str = f.setting(f.text, "",
         "file with the token that authorizes changes through the admin interface, or with one "
         "name:token line per operator",
-        unset="a new token at each start, which etcd-mesos-ctl finds on this machine")
+        unset="a new token at each start, which commands on this machine find")
     admin_tls: bool = f.setting(f.boolean, False,
         "serve the admin interface over HTTPS, with a certificate signed by the CA in "
         "-ca-cert-file")

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support import memory_store
+
 CAUGHT_BY = {
     "LastWriterWins": "exactly_one_concurrent_save_succeeds",
     "DeletesAnyVersion": "a_stale_delete_conflicts",
@@ -25,7 +27,9 @@ def test_the_adapter_contract_tests_catch_each_deliberately_broken_adapter(tmp_p
 
     CAUGHT_BY maps it to the contract test that must fail, in a separate pytest run.
     """
-    shutil.copy(Path(__file__).with_name("broken_adapters.py"), tmp_path / "test_adapters.py")
+    source = Path(__file__).with_name("broken_adapters.py").read_text()
+    (tmp_path / "test_adapters.py").write_text(source.replace("from tests.support.", "from "))
+    shutil.copy(memory_store.__file__, tmp_path)
     options = ["-p", "no:schemathesis", "-Werror", "--tb=line", "--basetemp=tmp"]
     output = subprocess.run(
         [sys.executable, "-m", "pytest", *options], cwd=tmp_path, capture_output=True, text=True

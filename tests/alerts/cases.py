@@ -188,11 +188,17 @@ def member_cannot_be_replaced(world):
     power_off(world, 1)
 
 
+@simulated_case("down", "degraded", pages="EtcdClusterDoesNotServe EtcdQuorumLost", minutes=8)
+def majority_switched_off(world):
+    power_off(world, 2)
+
+
 @simulated_case(
     "down",
     "reseeding",
     pages="EtcdClusterDoesNotServe EtcdQuorumLost EtcdDataMayBeMissing",
     minutes=8,
+    reseed_policy="timeout",
 )
 def majority_lost(world):
     power_off(world, 2)

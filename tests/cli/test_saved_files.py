@@ -380,7 +380,8 @@ def test_a_leading_authorization_header_name_is_stripped_from_a_secret(tmp_path)
 
 
 def read_tls_files_as_proxy(arguments: list[str]) -> None:
-    values = parse_flags(proxy.PROGRAM, "", proxy.FLAGS, ["-master=m:1", *arguments], {})
+    arguments = ["-master=m:1", "-front=grpc-proxy", *arguments]
+    values = parse_flags(proxy.PROGRAM, "", proxy.FLAGS, arguments, {})
     read_tls_files(to_config(ProxyConfig, values))
 
 

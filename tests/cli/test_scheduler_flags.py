@@ -69,7 +69,7 @@ def test_the_command_from_the_original_readme_is_accepted() -> None:
 def test_the_defaults_are_the_documented_ones() -> None:
     setup = parse()
     assert (setup.config.admin_port, setup.config.artifact_port) == (23400, 12300)
-    assert setup.config.failover_timeout_seconds == 7 * 24 * 3600
+    assert setup.config.failover_timeout_seconds == 3650 * 24 * 3600
     assert setup.config.mesos_offer_refuse_seconds == 15
     result = setup.settings(ARTIFACTS)
     assert (result.cluster_size, result.single_instance_per_agent, result.refuse) == (3, True, 15)

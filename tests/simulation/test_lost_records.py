@@ -523,7 +523,8 @@ def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
     world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True, new_id=True)
     world.records.restore(None)  # deletes the record
     world.restart_schedulers(run_mode=RunMode.REBUILD)
-    run_until(world, lambda: "the record cannot be rebuilt" in status_text(world))
+    world.run(700.0)  # the new master waits ten minutes for the former IDs
+    assert "the record cannot be rebuilt" in status_text(world)
     assert not executors_by_member(world)
 
 
