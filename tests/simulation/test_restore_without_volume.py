@@ -24,6 +24,7 @@ def test_the_status_advises_a_release_and_does_not_say_that_the_data_is_back(aut
         one_volume_per_agent=True,
         backup_interval=60.0,
         restore_automatic=automatic,
+        reseed_policy="timeout",
     )
     world.run(70.0)
     world.inject(VolumeDestroyed(pick=0, seconds=1.0))

@@ -62,7 +62,7 @@ def test_a_replaced_majority_that_no_command_reaches_is_stopped_and_its_writes_a
     rebuild: str,
 ) -> None:
     """Mesos deletes the sandboxes of an agent's former ID, even while etcd serves from them."""
-    world, _ = cluster_with_writes(agents=5)
+    world, _ = cluster_with_writes(agents=5, reseed_policy="timeout")
     save = len(world.records.history) - 1
     reseed_without_a_majority_whose_agents_have_new_ids(world)
     if rebuild == "beside a quorum":
@@ -104,7 +104,9 @@ def lose_the_majority_before_a_learner_gets_the_log(world: World) -> None:
 
 def test_a_learner_that_a_rebuilt_record_lacks_keeps_its_volume_while_etcd_lists_it() -> None:
     """The only readable member list is from before the learner was added."""
-    world, writes = cluster_with_writes(agents=4, auto_reseed=False, **VOLUMES)
+    world, writes = cluster_with_writes(
+        agents=4, auto_reseed=False, reseed_policy="timeout", **VOLUMES
+    )
     lose_the_majority_before_a_learner_gets_the_log(world)
     world.run(20.0)
     for executor in list(world.executors.running):
