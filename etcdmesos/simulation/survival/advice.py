@@ -26,7 +26,7 @@ _COUNTS = ("agents", "zones")
 _SPREAD = "@zone:GROUP_BY:3"
 _DRAWBACKS = {
     "reseed_policy": "a lost majority then waits for an operator",
-    "restore_policy": "a backup may replace newer data on agents that return late",
+    "restore_policy": "a backup may replace newer data on disks that are mounted late",
 }
 
 _Change = dict[str, Any]
