@@ -188,9 +188,9 @@ def test_marking_the_suggested_agents_gone_ends_an_outage(world, seconds):
     world.run(seconds)
     assert "MARK_AGENT_GONE" not in "\n".join(world.status_lines())
     verbose = world.status_lines(verbose=True)
-    for lines in (world.status_lines(), verbose):
-        assert lines[2].startswith("Start ")
-        assert all(member.hostname in lines[2] for member in lost)
+    for line, start in ((world.status_lines()[1], "Now: first start "), (verbose[2], "Start ")):
+        assert line.startswith(start)
+        assert all(member.hostname in line for member in lost)
     assert "every framework" in verbose[3]
     suggested = re.findall(r'MARK_AGENT_GONE.*"value":"(.*?)"', "\n".join(verbose))
     assert suggested == [member.agent_id for member in lost]
