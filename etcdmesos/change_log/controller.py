@@ -6,7 +6,6 @@ log cannot continue.  The base is the backup whose folder receives the segments.
 part of the log in the scheduler's memory.
 """
 
-import math
 from functools import cache
 from typing import Any
 
@@ -525,8 +524,7 @@ def _segment_due_at(model: Follower, tail: TailState, closed: bool, now: float) 
     cluster as closed to writes, for a move to another data centre.
     """
     stored_ranges = model.runs
-    watch_has_begun = model.first_watched_revision < math.inf
-    catching_up = watch_has_begun and tail.last < model.first_watched_revision
+    catching_up = tail.last < max(model.sources.values(), default=0)
     stored_as_closed = bool(stored_ranges) and stored_ranges[-1].closed
     if catching_up and not tail.has_unstored_changes and not stored_as_closed:
         # An empty segment would wrongly say that the cluster is still at this old revision.

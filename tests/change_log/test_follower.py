@@ -300,6 +300,24 @@ def test_no_empty_change_log_file_is_stored_while_the_etcd_watch_is_still_catchi
     assert site.verified_last_revision() == site.etcd.revision
 
 
+def test_no_empty_change_log_file_is_stored_while_the_watch_rereads_a_lost_segment(site):
+    """The next backup's log would say that the cluster is still at the revision before it."""
+    site.run(30, writes_per_tick=1)
+    site.run(10)
+    [stored] = site.follower.runs
+    remains = (evolve(stored, last=stored.last - 5),)
+    site.follower = site.follower.with_lost_segments(stored, remains)
+    site.etcd.delivers_changes = False
+    site.run(5)
+    backup = site.back_up()
+    site.run(20)
+    assert not list(site.folder.glob(f"{backup.name}.log/*.seg"))
+    site.etcd.delivers_changes = True
+    site.run(20, writes_per_tick=1)
+    site.run(10)
+    assert site.verified_last_revision() == site.etcd.revision
+
+
 def test_a_slow_segment_upload_is_not_mistaken_for_a_gap_in_the_change_log(site):
     """A new scheduler catches up on 500 writes, and each upload takes 1.5 s.
 
