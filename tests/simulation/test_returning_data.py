@@ -189,6 +189,13 @@ def test_a_restore_destroys_volumes_that_look_empty_only_after_a_release(mounted
         assert saved_record(world).restores
 
 
+def test_an_automatic_restore_looks_for_the_data_again_after_the_agents_have_settled() -> None:
+    world = cluster_without_disks(restore_automatic=True, backup_interval=1800.0, **VOLUMES)
+    run_until(world, lambda: phase(world) == "restoring")
+    world.run(30.0)
+    assert_original_cluster_recovers(mount_all_disks(world))
+
+
 def test_a_restore_waits_until_the_running_check_for_missing_member_data_ends() -> None:
     """The only member's agent has booted without its disk.
 

@@ -163,9 +163,18 @@ def _decide_in_launching(context: Context, restore: Restore) -> Decision | NotYe
     blocker = new_cluster_blocker(model) or unlisted_target_blocker(model)
     if not blocker:
         places = placements_for(model, usable_offers(model, now), count=1, now=now)
+        if places and not restore.by_operator and _disks_may_be_mounted_by_now(model, now):
+            return d.DataSearchNeeded()
         if places:
             return d.PlacementFound(places=places)
     return _decide_without_placement(model, restore, now)
+
+
+def _disks_may_be_mounted_by_now(model: Model, now: float) -> bool:
+    """Return whether data was missing, and the restore has since waited for an agent to settle."""
+    since, agents = model.restore_view.since, model.mesos.agents.values()
+    is_missing = any(member.data_gone for member in model.record.lost_members)
+    return is_missing and any(since < agent.settled_at <= now for agent in agents)
 
 
 def _decide_without_placement(model: Model, restore: Restore, now: float) -> Decision | NotYet:

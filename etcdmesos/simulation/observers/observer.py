@@ -57,7 +57,8 @@ class _ExecutorView:
     model: Model
     served: bool = False
     started: bool = False
-    removed: bool = False
+    removed_from: int = 0
+    """The ID of the cluster that has removed the member, or 0."""
     held: bool = False
     """Whether the member was held when the executor last started etcd."""
 
@@ -285,7 +286,8 @@ class Observer:
                 directory=directory,
                 # A volume is laid out like a sandbox, so `sandbox_of` finds its root too.
                 volume=sandbox_of(directory) if on_volume else "",
-                removed=view.removed,
+                removed=bool(view.removed_from)
+                and (data is None or data.cluster_id == view.removed_from),
                 again=restarted,
                 held=view.held,  # the executor was under orders to keep etcd stopped
                 forced=process.options.force_new_cluster,
@@ -403,7 +405,8 @@ class Observer:
         """Report an etcd's exit, and whether its last log line says that it was removed."""
         view = self._executor_of(process)
         removed = REMOVED_LOG_TEXT in process.log[-1]
-        view.removed |= removed
+        if removed:
+            view.removed_from = process.cluster_id
         self._world.see(f.EtcdEnded(executor=view.task_id, removed=removed))
 
     def _executor_of(self, process: EtcdProcess) -> _ExecutorView:
