@@ -32,8 +32,8 @@ HOSTS = 7
 """Enough hosts for five members, one replacement, and one host that is unavailable."""
 RECOVERY_SECONDS = 600.0
 """The seconds within which a cluster must recover from any fault."""
-RESEED_TIMEOUT = 120.0
-"""Seconds.  Longer than two overlapping outages, so that those never justify a reseed."""
+RESEED_TIMEOUT = 60.0
+"""Seconds.  Some outages last longer, which must not lead to a reseed."""
 PENDING_REQUEST_REASONS = {"rolling", "member_to_replace", "member_to_restart"}
 """The reasons that a healthy cluster reports while an operator's request is pending."""
 ROOT = ("root", "a-password")
@@ -305,7 +305,7 @@ def chaos_cluster(folder: Path, kind: ClusterKind, *, apart: bool) -> Iterator[C
             "-backup-interval=10h",
             f"-artifact-dir={folder}/programs",
         )
-        witness = Witness(folder, backups, hosts.hosts, FaultLog(RESEED_TIMEOUT))
+        witness = Witness(folder, backups, hosts.hosts, FaultLog())
         new_cluster = ChaosCluster(
             *(
                 kind,

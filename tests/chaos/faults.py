@@ -580,8 +580,7 @@ class Faults:
             {(True, False): "hears", (False, True): "speaks"}.get((hears, speaks), "mute")
         )
         network.cut(host.address, others, hears=hears, speaks=speaks)
-        with self.cluster.witness.outage(host):
-            yield from self._hold_for_random_time()
+        yield from self._hold_for_random_time()
         network.mend(host.address)
 
     def disk_full(self) -> Fault:
@@ -606,50 +605,50 @@ class Faults:
         self._start_in_turn(starts, self.random.uniform(USUAL_SECONDS, MAX_SECONDS))
 
     def majority_loses_power(self) -> Fault:
-        """Switch a majority's hosts off, and start them in random order before a reseed is due."""
+        """Switch a majority's hosts off beyond -reseed-timeout, and start them in random order."""
         self.cluster.settle()
-        starts = self._switch_majority_off()
-        yield from self._hold_for_random_time()
-        self._start_in_turn(starts, USUAL_SECONDS)
+        _, hosts = self._switch_majority_off()
+        yield
+        self.cluster.wait(RESEED_TIMEOUT + USUAL_SECONDS)
+        self._start_in_turn([host.boot for host in hosts], USUAL_SECONDS)
 
     def majority_stays_off(self) -> Fault:
-        """Keep a majority's hosts off until after the reseed.
+        """Keep a majority's hosts off, and ask for a reseed without them.
 
         They then return with their data, because the new cluster may need the hosts.
         """
-        self.cluster.settle()
-        with self.cluster.expecting_new_cluster():
-            starts = self._switch_majority_off()
+        cluster = self.cluster
+        cluster.settle()
+        with cluster.expecting_new_cluster():
+            voters, hosts = self._switch_majority_off()
+            cluster.witness.survey(voters, given_up=[host.address for host in hosts])
+            cluster.wait_for(
+                lambda: "ctl reseed" in str(cluster.stats().get("findings")),
+                "the scheduler advises a reseed",
+            )
+            cluster.ctl("reseed", "-yes")
             yield
-        self._start_in_turn(starts, USUAL_SECONDS)
-        self.cluster.settle()
+        self._start_in_turn([host.boot for host in hosts], USUAL_SECONDS)
+        cluster.settle()
 
     def _switch_everything_off(self) -> list[Callable[[], None]]:
         """Switch all machines off, and return the functions that start them again."""
         cluster, mesos = self.cluster, self.cluster.machines.mesos
         cluster.settle()
-        starts = self._switch_off(cluster.machines.hosts)
+        cluster.machines.switch_off(cluster.machines.hosts)
+        starts = [host.boot for host in cluster.machines.hosts]
         cluster.kill_schedulers()
         mesos.master.kill()
         cluster.zookeeper.servers[0].kill()
         return [cluster.zookeeper.start, mesos.restart_master, *starts, cluster.start_schedulers]
 
-    def _switch_majority_off(self) -> list[Callable[[], None]]:
+    def _switch_majority_off(self) -> tuple[dict[str, str], list[Host]]:
+        """Return the voters, and the hosts that are now off."""
         with self._pick_majority() as (voters, names):
             addresses = {voters[name] for name in names}
             hosts = [host for host in self.cluster.machines.hosts if host.address in addresses]
-            starts = self._switch_off(hosts)
-            self.cluster.witness.survey(voters)
-        return starts
-
-    def _switch_off(self, hosts: Sequence[Host]) -> list[Callable[[], None]]:
-        """Switch `hosts` off.  Return a function for each that boots it and ends its outage."""
-        outages = [ExitStack() for _ in hosts]
-        for host, outage in zip(hosts, outages, strict=True):
-            outage.enter_context(self.cluster.witness.outage(host))
-            outage.callback(host.boot)
-        self.cluster.machines.switch_off(hosts)
-        return [outage.close for outage in outages]
+            self.cluster.machines.switch_off(hosts)
+        return voters, hosts
 
     def _start_in_turn(self, starts: Sequence[Callable[[], None]], seconds: float) -> None:
         """Call `starts` in random order, at random moments within `seconds`."""

@@ -6,15 +6,14 @@ account of a reseed or a restore are never used.
 A new cluster is justified in two cases:
 
 - A fault took a majority of the voters, and the old cluster acknowledged no later write.  A voter
-  is *taken* if the fault destroyed its data, or if its host was unreachable for the whole of
-  `-reseed-timeout` before the new cluster first answered.  A write may then be missing only if no
-  remaining copy held it, apart from copies on hosts that were unreachable for that long.
+  is *taken* if the fault destroyed its data, or if the driver, as the operator, gave up its host.
+  No outage does that, however long.  A write may then be missing only if no remaining copy held
+  it, apart from copies on the hosts that were given up.
 - The driver, as the operator, restored a backup over the running cluster.  A write may then be
   missing only if that backup does not hold it.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from math import inf
 
 from attrs import define, field, frozen
 
@@ -31,7 +30,7 @@ class Copy:
 
 @frozen
 class Survey:
-    """The copies that remained when a fault destroyed data or switched hosts off."""
+    """The copies that remained when a fault destroyed data, or the operator gave up hosts."""
 
     at: float
     voters: Mapping[str, str]
@@ -39,15 +38,8 @@ class Survey:
     destroyed: frozenset[str]
     """The members whose data the fault destroyed."""
     remaining: Sequence[Copy]
-
-
-@frozen
-class Outage:
-    """A period in which a host was switched off or cut off.  A full disk is still reachable."""
-
-    host: str
-    begun: float
-    ended: float = inf
+    given_up: frozenset[str] = frozenset()
+    """The hosts without which the operator asked for a reseed."""
 
 
 @frozen
@@ -90,11 +82,9 @@ class Succession:
 
 @define(eq=False)
 class FaultLog:
-    """The data losses, outages and rollbacks that the driver caused during a run."""
+    """The data losses and rollbacks that the driver caused during a run."""
 
-    reseed_timeout: float
     surveys: list[Survey] = field(factory=list)
-    outages: list[Outage] = field(factory=list)
     rollbacks: list[Rollback] = field(factory=list)
 
     def violations(self, succession: Succession) -> Iterator[str]:
@@ -103,7 +93,7 @@ class FaultLog:
         causes = list(self._causes(succession))
         if not causes:
             yield (
-                f"{new} replaced a cluster whose majority had intact and reachable disks; "
+                f"{new} replaced a cluster whose majority had intact disks; "
                 f"{len(missing)} acknowledged writes are missing"
             )
             return
@@ -124,17 +114,11 @@ class FaultLog:
         for rollback in self.rollbacks:
             if succession.old_since < rollback.at < succession.new_since:
                 yield [rollback.backup]
-        unreachable = {
-            outage.host
-            for outage in self.outages
-            if outage.ended > succession.last_write
-            and min(outage.ended, succession.new_since) - outage.begun >= self.reseed_timeout
-        }
         for survey in self.surveys:
-            voters = survey.voters
+            voters, given_up = survey.voters, survey.given_up
             taken = [
-                name for name in voters if name in survey.destroyed or voters[name] in unreachable
+                name for name in voters if name in survey.destroyed or voters[name] in given_up
             ]
             quorum_left = len(voters) - len(taken) > len(voters) // 2
             if succession.last_write < survey.at < succession.new_since and not quorum_left:
-                yield [copy for copy in survey.remaining if copy.host not in unreachable]
+                yield [copy for copy in survey.remaining if copy.host not in given_up]

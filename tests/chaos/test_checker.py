@@ -14,7 +14,7 @@ from tests.chaos.checker import (
     leases_lost_without_fault,
     violations,
 )
-from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
+from tests.chaos.losses import Copy, FaultLog, Rollback, Survey
 
 LOG = [Change(revision, f"k{revision % 2}", str(revision)) for revision in range(2, 8)]
 
@@ -141,7 +141,7 @@ def test_checker_reports_a_lost_lease_unless_a_fault_can_explain_it(last_renewal
 
 # Cluster 1 acknowledges revisions 2 to 7.  A fault happens at second 10, and cluster 2 first
 # answers at second 200.  It has revisions up to 5.  It writes 6 again, or continues at 1006 if its
-# revisions are raised.  The reseed timeout is 100 s.
+# revisions are raised.
 
 NEXT = Change(6, "k0", "again")
 FORKED = [*LOG[:4], NEXT]
@@ -155,28 +155,27 @@ def copy_on(host, revision):
     return Copy(f"{host}/data" if host else "the backup", host, values)
 
 
-def fault(destroyed, *remaining, at=10.0):
-    """Return a fault that destroys the members with these numbers, and leaves these copies."""
-    return Survey(at, VOTERS, frozenset(f"etcd-{number}" for number in destroyed), remaining)
+def fault(destroyed, *remaining, at=10.0, given_up=""):
+    """Return a fault that destroys the members with these numbers, and leaves these copies.
 
-
-def outages_of(hosts, begun=10.0, ended=300.0):
-    """Return an outage for each host.  A host's name is one letter."""
-    return [Outage(host, begun, ended) for host in hosts]
+    Each letter of `given_up` is a host.
+    """
+    members = frozenset(f"etcd-{number}" for number in destroyed)
+    return Survey(at, VOTERS, members, remaining, frozenset(given_up))
 
 
 MAJORITY_LOST = fault("12", copy_on("c", 5))
-MAJORITY_OFF = fault("", copy_on("a", 7), copy_on("b", 7), copy_on("c", 5))
+ALL_COPIES = (copy_on("a", 7), copy_on("b", 7), copy_on("c", 5))
 
 
 def violations_after_replacement(
-    log=FORKED, surveys=(MAJORITY_LOST,), outages=(), rollbacks=(), answers=(), **options
+    log=FORKED, surveys=(MAJORITY_LOST,), rollbacks=(), answers=(), **options
 ):
     """Return the violations, as one string, when cluster 2 with `log` replaces cluster 1."""
     past = History(1, {"a watch": LOG[:-1]})
     present = History(2, {"etcd-4": log}, 1005 if log[-1].revision > 1000 else 0, **options)
     answers = (*WRITES, READ, acknowledged_write(log[-1], 2, begun=200.0), *answers)
-    fault_log = FaultLog(100, list(surveys), list(outages), list(rollbacks))
+    fault_log = FaultLog(list(surveys), list(rollbacks))
     return " ".join(violations([past, present], answers, (), fault_log))
 
 
@@ -186,10 +185,9 @@ ACCEPTED = {
     "the survivor had more than was read": {"surveys": [fault("12", copy_on("c", 3))]},
     "the backup is older": {"surveys": [fault("12", copy_on("c", 5), copy_on("", 3))]},
     "all are destroyed but the backup": {"surveys": [fault("123", copy_on("", 5))]},
-    "newer copies stayed unreachable": {"surveys": [MAJORITY_OFF], "outages": outages_of("ab")},
-    "one destroyed and one unreachable": {
-        "surveys": [fault("1", copy_on("b", 7), copy_on("c", 5))],
-        "outages": outages_of("b"),
+    "newer copies were given up": {"surveys": [fault("", *ALL_COPIES, given_up="ab")]},
+    "one destroyed and one given up": {
+        "surveys": [fault("1", copy_on("b", 7), copy_on("c", 5), given_up="b")],
     },
     "the operator rolled back": {"surveys": [], "rollbacks": [Rollback(7.5, copy_on("", 5))]},
 }
@@ -204,7 +202,7 @@ def test_checker_accepts_data_loss_that_the_injected_faults_justify(case):
     assert violations_after_replacement(**ACCEPTED[case]) == ""
 
 
-INTACT = "majority had intact and reachable disks"
+INTACT = "majority had intact disks"
 REJECTED = {
     "no fault": ({"surveys": []}, f"{INTACT}; 2 acknowledged writes"),
     "no fault, and no write lost": (
@@ -217,18 +215,8 @@ REJECTED = {
     ),
     "the cluster outlived the fault": ({"surveys": [fault("12", at=6.0)]}, INTACT),
     "the fault came later": ({"surveys": [fault("12", at=201.0)]}, INTACT),
-    "hosts returned in time": (
-        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", ended=109.0)},
-        INTACT,
-    ),
-    "the reseed came too soon": (
-        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", 150.0)},
-        INTACT,
-    ),
-    "the outage was an earlier one": (
-        {"surveys": [MAJORITY_OFF], "outages": outages_of("ab", -200.0, 1.0)},
-        INTACT,
-    ),
+    "nobody gave the hosts up": ({"surveys": [fault("", *ALL_COPIES)]}, INTACT),
+    "a minority was given up": ({"surveys": [fault("", *ALL_COPIES, given_up="a")]}, INTACT),
     "the rollback was an earlier one": (
         {"surveys": [], "rollbacks": [Rollback(1.0, copy_on("", 5))]},
         INTACT,
@@ -245,11 +233,8 @@ REJECTED = {
         {"surveys": [fault("12", copy_on("c", 5), copy_on("", 7))]},
         "which the backup held",
     ),
-    "a newer copy was away only briefly": (
-        {
-            "surveys": [fault("12", copy_on("c", 5), copy_on("d", 7))],
-            "outages": outages_of("d", 150.0),
-        },
+    "a newer copy was not given up": (
+        {"surveys": [fault("", *ALL_COPIES, copy_on("d", 7), given_up="ab")]},
         "which d/data held",
     ),
     "an empty cluster": ({"log": [Change(2, "k0", "again")]}, "lacks 4 acknowledged writes"),
@@ -293,7 +278,7 @@ def test_a_write_that_survived_one_reseed_must_survive_the_next(held, message):
         acknowledged_write(NEXT, 2, begun=200.0),
         acknowledged_write(last, 3, begun=400.0),
     )
-    # The reseed timeout is 100 s.  Both faults destroy etcd-1 and etcd-2 ("12").
-    fault_log = FaultLog(100, [MAJORITY_LOST, fault("12", copy_on("c", held), at=210.0)])
+    # Both faults destroy etcd-1 and etcd-2 ("12").
+    fault_log = FaultLog([MAJORITY_LOST, fault("12", copy_on("c", held), at=210.0)])
     reported_text = " ".join(violations(histories, answers, (), fault_log))
     assert (message in reported_text) if message else reported_text == ""

@@ -4,15 +4,15 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
-from attrs import define, evolve
+from attrs import define
 
 from tests.chaos import copies
 from tests.chaos.hosts import Host
-from tests.chaos.losses import Copy, FaultLog, Outage, Rollback, Survey
+from tests.chaos.losses import Copy, FaultLog, Rollback, Survey
 from tests.end_to_end.stand import etcd_process, executor_process
 
 
@@ -40,22 +40,20 @@ class Witness:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
 
-    def survey(self, voters: Mapping[str, str], destroyed: Collection[str] = ()) -> None:
+    def survey(
+        self,
+        voters: Mapping[str, str],
+        destroyed: Collection[str] = (),
+        given_up: Collection[str] = (),
+    ) -> None:
         """Log which values every copy holds.  Call this once a fault's victims have stopped."""
         at = time.monotonic()
         disks = {"": self.backups} | {host.address: host.agent.folder for host in self.hosts}
         remaining = [
             _read(path, host) for host, disk in disks.items() for path in copies.below(disk)
         ]
-        self.fault_log.surveys.append(Survey(at, voters, frozenset(destroyed), remaining))
-
-    @contextmanager
-    def outage(self, host: Host) -> Iterator[None]:
-        """Log the duration of the block as an outage of `host`."""
-        outages, number = self.fault_log.outages, len(self.fault_log.outages)
-        outages.append(Outage(host.address, time.monotonic()))
-        yield
-        outages[number] = evolve(outages[number], ended=time.monotonic())
+        survey = Survey(at, voters, frozenset(destroyed), remaining, frozenset(given_up))
+        self.fault_log.surveys.append(survey)
 
     def accept_rollback(self, backup: Path) -> None:
         self.fault_log.rollbacks.append(Rollback(time.monotonic(), _read(backup, "")))
