@@ -70,7 +70,7 @@ FULL_DISK_SHARE = 0.1
 """Worlds with disks that fill up, and logs that replay slowly."""
 MAINTENANCE_SHARE = 0.1
 """Worlds with machines on Mesos's maintenance schedule."""
-VOLUME_SHARE = 0.15
+VOLUME_SHARE = 0.6
 VOLUME_SIZES_MIB = (1024.0, 4096.0)
 """With one member per agent, an agent has space for only one volume of the larger size."""
 DEAF_SHARE = 0.3
@@ -114,7 +114,7 @@ REAL_SITE_FAULTS = ((4.0, 8), (15.0, 5), (60.0, 3), (150.0, 2))
 """Pairs of a mean pause and a number of faults.  Frequent probes would make longer runs slow."""
 WRITES_DURING_FAULTS = 40
 PREPARED_SHARE = 0.6
-"""The share of the worlds with disasters that have backups.  The same share has volumes."""
+"""The share of the worlds with disasters that have backups."""
 DEAD_END_SHARE = 0.19
 """The share of the worlds with faults and no other cluster that get a fault of `dead_ends`."""
 PROXY_SHARE = 0.2
@@ -225,9 +225,8 @@ def draw_world(
     fault_pause = random.choice(FAULT_PAUSES)
     min_interval = MIN_INTERVAL_FACTOR * fault_pause
     disasters = _draw_disasters(seed, disaster_share, groups["disasters"], faults)
-    # Worlds with disasters have their own chance of backups and volumes to recover from.
+    # Worlds with disasters have their own chance of backups to recover from.
     backup_share = PREPARED_SHARE if disasters else BACKUP_SHARE
-    volume_share = PREPARED_SHARE if disasters else VOLUME_SHARE
     backup_options, backup_faults = _draw_backups(seed, backup_share, groups["backups"])
     restore_options, restore_faults = (
         _draw_restores(seed, groups["restores"]) if backup_options else ({}, {})
@@ -237,7 +236,7 @@ def draw_world(
     )
     etcd_user, auth_faults = _draw_auth(seed, groups["users"])
     keeps_sandboxes, power_faults = _draw_sandbox_retention(seed, groups["power"])
-    volume_size, volume_faults = _draw_volumes(seed, volume_share, groups["volumes"])
+    volume_size, volume_faults = _draw_volumes(seed, groups["volumes"])
     adopts, migration_faults = _draw_adoption(seed, groups["outsiders"])
     external_members = size if adopts and not restore_options.get("restore_from") else 0
     outages = _draw_group(seed, "outages", OUTAGE_SHARE, groups["outages"])
@@ -506,7 +505,7 @@ def _draw_group(seed: int, subject: str, share: float, fault_names: list[str]) -
 def _draw_reseed_options(seed: int) -> dict[str, Any]:
     """Draw the reseed settings, and whether an operator requests a reseed that is needed."""
     random = Random(f"reseeding {seed}")  # noqa: S311 (nothing secret)
-    policies = (ReseedPolicy.TIMEOUT, ReseedPolicy.TIMEOUT, ReseedPolicy.PROVEN)
+    policies = (ReseedPolicy.PROVEN, ReseedPolicy.TIMEOUT, ReseedPolicy.PROVEN)
     return {
         "auto_reseed": random.random() < AUTO_RESEED_SHARE,
         "reseed_timeout": random.choice((10.0, 40.0, 240.0)),
@@ -630,12 +629,10 @@ def _draw_sandbox_retention(seed: int, fault_names: list[str]) -> tuple[bool, di
     return True, dict.fromkeys(fault_names, weight) if weight else {}
 
 
-def _draw_volumes(
-    seed: int, share: float, fault_names: list[str]
-) -> tuple[float, dict[str, float]]:
+def _draw_volumes(seed: int, fault_names: list[str]) -> tuple[float, dict[str, float]]:
     """Return the size of persistent volumes (0 for none), and the weights of volume faults."""
     random = Random(f"persistence {seed}")  # noqa: S311 (nothing secret)
-    if random.random() >= share:
+    if random.random() >= VOLUME_SHARE:
         return 0.0, {}
     weight = random.choice((1.0, HIGH_WEIGHT, HIGH_WEIGHT**2))
     return random.choice(VOLUME_SIZES_MIB), dict.fromkeys(fault_names, weight)
