@@ -198,3 +198,33 @@ def test_an_agent_does_not_abort_after_master_and_record_have_both_forgotten_a_r
     ]
     script = schedule.Script(faults, end=961.2269477774627)
     assert schedule.run(options, script=script).violation == ""
+
+
+def test_no_member_is_added_while_a_running_comparison_shows_different_data():
+    """The addition had already waited for an earlier comparison."""
+    options = Options(
+        seed=8730008,
+        agents=7,
+        ping_timeout=7.5,
+        keeps_sandboxes=True,
+        collects_at_once=True,
+        write_pause=1.875,
+        database_keys=3000000,
+        database_bytes=300000000,
+        cluster_size=7,
+        single_instance=False,
+        elected=False,
+        session_timeout=15.0,
+        probe_interval=7.5,
+        bootstrap_limit=10.0,
+        reseed_timeout=10.0,
+        compare_interval=300.0,
+        snapshot_count=10,
+    )
+    faults = [
+        (28.2578039821275, registered()["DrainedAgentsReboot"](pick=27627, seconds=60.561)),
+        (34.60378419167493, registered()["SchedulerPaused"](pick=15330, seconds=19.265)),
+        (78.44927960658755, registered()["DataDiffers"](pick=25576, seconds=40.245)),
+    ]
+    script = schedule.Script(faults, end=91.10657461103048)
+    assert schedule.run(options, script=script).violation == ""

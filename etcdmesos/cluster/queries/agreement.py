@@ -3,6 +3,7 @@
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.model import Model
+from etcdmesos.etcd.hashes import compare
 
 
 def all_voters_agree(model: Model) -> bool:
@@ -33,12 +34,13 @@ def majority_agrees(model: Model) -> bool:
 
 
 def members_disagree(model: Model) -> bool:
-    """Return whether two current members had different data in the last comparison.
+    """Return whether two current members differ in the last comparison, or in the running one.
 
     No member may be added then.  It could receive a wrong value with the leader's snapshot, and the
     two would outvote an intact member.
     """
-    return any(
-        all(model.record.member(name) is not None for name in pair)
-        for pair in model.comparison.last_result.conflicts
-    )
+    view = model.comparison
+    conflicts = view.last_result.conflicts
+    if view.run is not None:
+        conflicts |= compare(view.run.hashes, majority=len(view.run.hashes)).conflicts
+    return any(all(model.record.member(name) is not None for name in pair) for pair in conflicts)
