@@ -49,6 +49,7 @@ from etcdmesos.local_mesos import apache as apache_mesos
 from etcdmesos.local_mesos import embedded
 from etcdmesos.local_mesos.apache.control import VERSION, LocalMesos
 from etcdmesos.local_mesos.embedded import EmbeddedMesos
+from etcdmesos.local_mesos.options import Options
 from etcdmesos.units import without_seconds
 
 from .flags import CONFIG, no_effect_warnings, parse
@@ -57,6 +58,9 @@ from .logs import configure_logging, print_line, print_stderr
 PROGRAM = "etcd-mesos-local"
 WORK_DIR_MARKER = ".etcd-mesos-local"
 """Marks a folder that the next run may empty."""
+
+SPARE_VOLUMES = 3
+"""Each agent has extra disk for this many volumes, because those of former members are kept."""
 
 SCHEDULER_STOP_SECONDS = 10.0
 """The time that the scheduler has to exit after SIGTERM, before it is killed."""
@@ -236,6 +240,7 @@ def _running_mesos(
         "agent_port": values["agent_port"],
         "first_port": values["first_port"],
         "agents": values["agents"],
+        "disk": Options.disk + SPARE_VOLUMES * values["volume_size"],
         "zk": values["zk"],
         "masters": values["masters"],
         "ping_timeout": values["agent_ping_timeout_seconds"],

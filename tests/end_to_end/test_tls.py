@@ -28,7 +28,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
         *("-tls", "-etcd-option=client-cert-auth=false", user_flag(folder), CHEAP_LOGINS),
         *(f"-backup-url=file://{folder}/backups", "-backup-interval=10h"),
         "-certificate-domain=localhost",
-        "-volume-size=1GB",  # a restore then has room beside the volumes of former members
     )
     with local_cluster(folder, *flags) as cluster:
         printed = shlex.split(cluster.scheduler.daemon.wait_for_part("--endpoints="))

@@ -110,9 +110,9 @@ def _check_acls(model: Model, policy: MasterPolicy, offers: Sequence[Offer]) -> 
     if all(r.tags.get("role", "*") == "*" for offer in offers for r in offer.resources):
         acls.append("reserve_resources")  # no agent has a static reservation
     if denied := [acl for acl in acls if not policy.permits(acl, principal, role)]:
-        who = principal or "a scheduler without -mesos-authentication-principal"
+        denied_to = principal or "a scheduler without -mesos-authentication-principal"
         raise NoRoom(
-            f"the master's ACLs deny {', '.join(denied)} in role {role} to {who}",
+            f"the master's ACLs deny {', '.join(denied)} in role {role} to {denied_to}",
             f"allow that, or for a new cluster {NO_ROLE if acls[0] in denied else NO_VOLUMES}",
         )
 
