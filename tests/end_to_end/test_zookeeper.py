@@ -12,8 +12,18 @@ from kazoo.exceptions import NoAuthError
 from etcdmesos.adapters.mesos.master_detection import ZooKeeperMaster
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.commands import run
 from tests.end_to_end.schedulers import SESSION_FLAG
-from tests.end_to_end.stand import Daemon, etcd_mesos_local, etcd_process, get, stats, until
+from tests.end_to_end.stand import (
+    BIN,
+    Daemon,
+    destroy_members,
+    etcd_mesos_local,
+    etcd_process,
+    get,
+    stats,
+    until,
+)
 from tests.support import real_zookeeper
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import binary
@@ -95,6 +105,47 @@ def test_a_scheduler_finds_the_mesos_master_and_its_own_stored_state_in_zookeepe
             for daemon in started:
                 daemon.end(signal.SIGKILL)
             session.close()
+
+
+def test_the_originals_production_command_heals_four_of_five_lost_members(tmp_path: Path) -> None:
+    """Nobody has a token or runs a command.  Only the ports and the address are added."""
+    admin = f"127.0.0.1:{free_port()}"
+    etcd = binary("3.5.30")
+
+    def etcdctl(*arguments):
+        url = stats(admin)["members"][0]["clientURL"]
+        return run(etcd.with_name("etcdctl"), f"--endpoints={url}", *arguments)
+
+    with (
+        real_zookeeper.zookeeper(1, tmp_path / "zk") as servers,
+        etcd_mesos_local(tmp_path, "-mesos-only", f"-zk={servers.url('/mesos')}") as mesos,
+    ):
+        mesos.wait_for("Mesos master: http://")
+        scheduler = Daemon(
+            "etcd-mesos-scheduler",
+            f"-log_dir={tmp_path}/log",
+            f"-master={servers.url('/mesos')}",
+            "-framework-name=etcd",
+            "-cluster-size=5",
+            f"-executor-bin={BIN}/etcd-mesos-executor",
+            f"-etcd-bin={etcd}",
+            f"-etcdctl-bin={etcd.with_name('etcdctl')}",
+            f"-zk-framework-persist={servers.url('/etcd-mesos')}",
+            f"-admin-port={admin.partition(':')[2]}",
+            *("-artifact-port=0", "-address=127.0.0.1"),
+        )
+        try:
+            until(lambda: "all 5 members are healthy" in status_text(admin), "five members serve")
+            etcdctl("put", "key", "kept")
+            survivor = stats(admin)["leader"]
+            names = {member["name"] for member in stats(admin)["members"]}
+            destroy_members(tmp_path, *names - {survivor})
+            until(lambda: stats(admin)["cluster_reseeds"] == 1, "the cluster is reseeded")
+            until(lambda: "all 5 members are healthy" in status_text(admin), "five serve again")
+            assert {member["name"] for member in stats(admin)["members"]} & names == {survivor}
+            assert etcdctl("get", "key", "--print-value-only").strip() == "kept"
+        finally:
+            scheduler.end(signal.SIGKILL)
 
 
 def test_a_cluster_outlives_the_leading_mesos_master(tmp_path: Path) -> None:
