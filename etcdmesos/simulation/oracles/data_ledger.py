@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from attrs import define, evolve, field, frozen
 
 from etcdmesos.simulation import facts as f
-from etcdmesos.simulation.advice_facts import AdviceFollowed
+from etcdmesos.simulation.advice_facts import AdviceFollowed, LatestRequested
 
 
 @frozen
@@ -105,7 +105,14 @@ class DataLedger:
         )
 
     def note_advice(self, fact: AdviceFollowed, writes: Mapping[str, f.WriteAcknowledged]) -> None:
-        """Note the usable copy with the most `writes` that no earlier recovery has lost."""
+        """Note the usable copy with the most `writes` that no earlier recovery has lost.
+
+        A step that only lets the restore of a chosen backup finish is not what loses newer writes.
+        """
+        restores = (consent.fact for consent in self.consents if consent.fact.request == "restore")
+        chose_backup = any(not isinstance(restore, LatestRequested) for restore in restores)
+        if chose_backup and not fact.step.startswith("restore"):
+            return
         wanted = {key for key, write in writes.items() if not self.was_lost_in_recovery(write)}
         if copies := [evolve(copy, keys=copy.keys & wanted) for copy in fact.usable]:
             newest = max(copies, key=lambda copy: len(copy.keys))
