@@ -228,3 +228,32 @@ def test_no_member_is_added_while_a_running_comparison_shows_different_data():
     ]
     script = schedule.Script(faults, end=91.10657461103048)
     assert schedule.run(options, script=script).violation == ""
+
+
+def test_no_release_is_advised_while_an_agent_with_room_may_be_registering():
+    """The volumes only look empty, because their disks are mounted late."""
+    options = Options(
+        seed=8661179,
+        etcd_version="3.4.23",
+        ping_timeout=1.0,
+        keeps_sandboxes=True,
+        one_volume_per_agent=True,
+        write_pause=3.75,
+        volume_size=4096.0,
+        session_timeout=10.0,
+        probe_jitter=0.25,
+        bootstrap_limit=60.0,
+        reseed_timeout=10.0,
+        reseed_policy="timeout",
+        backup_interval=60.0,
+        backup_keep=2,
+        change_log_interval=5.0,
+        restore_automatic=True,
+    )
+    faults = [
+        (82.80130019339792, registered()["RecordLost"](pick=24793, seconds=16.691)),
+        (85.0092706405395, registered()["DisksMountedLate"](pick=36526, seconds=22.66)),
+        (89.53471210282626, registered()["PowerCut"](pick=60197, seconds=34.526)),
+    ]
+    script = schedule.Script(faults, end=167.78994835354942)
+    assert schedule.run(options, script=script).violation == ""

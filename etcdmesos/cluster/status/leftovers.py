@@ -9,6 +9,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.queries.agents import registering_agents
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.copies import leftover_backup_name
 from etcdmesos.cluster.queries.kept_data import (
@@ -191,6 +192,8 @@ def kept_data_reasons(model: Model, now: float) -> Iterator[Reason]:
     restore = model.record.restore
     if restore is not None and restore.stage is RestoreStage.CHOOSING:
         return  # Advise no deletion before a backup has been verified, and needs the room.
+    if registering_agents(model, now):
+        return  # One of them may have room.
     in_the_way = names_blocking_placement(model, now)
     names = tuple(name for name in in_the_way if not _will_be_released_soon(model, name))
     if names:
@@ -236,10 +239,11 @@ def _will_be_released_soon(model: Model, name: str) -> bool:
 def describe_kept_data(model: Model, name: str, now: float) -> str:
     """Describe which data of the former member is kept, on which host, and until when."""
     host = kept_data_hosts(model)[name]
-    if any(lost.name == name and lost.data_gone for lost in model.record.lost_members):
-        return f"the volume of {name} on {host} looks empty (check that its disk is mounted)"
     leftover = model.record.leftover(name)
     storage = "sandbox" if leftover is not None and not leftover.member.volume_size else "volume"
+    former = (*model.record.lost_members, *(copy.member for copy in model.record.leftovers))
+    if any(member.name == name and member.data_gone for member in former):
+        return f"the {storage} of {name} on {host} looks empty (check that its disk is mounted)"
     return (
         f"the {storage} of {name} on {host} is kept until {describe_kept_until(model, name, now)}"
     )
