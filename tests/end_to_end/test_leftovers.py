@@ -75,11 +75,17 @@ def leader_or_behind(cluster: RealCluster) -> str:
     return str(cluster.stats()["leader"] or BEHIND)
 
 
+def reseed_when_advised(cluster: RealCluster) -> None:
+    until(lambda: "ctl reseed" in cluster.stats()["why"], "a reseed is advised", SLOW_POLL_SECONDS)
+    cluster.ctl("reseed", "-yes")
+    wait_for_reseed(cluster)
+
+
 def cut_power_until_reseeded(cluster: RealCluster) -> None:
     with one_member_behind(cluster) as agents:
         for agent in agents:
             cluster.stand.inject("agent/gone", agent=agent)
-    wait_for_reseed(cluster)
+    reseed_when_advised(cluster)
     for agent in agents:
         cluster.stand.inject("agent/return", agent=agent)
 
@@ -144,7 +150,7 @@ def test_writes_lost_in_a_reseed_after_a_partition_are_recovered_from_former_mem
                 cluster.stand.inject("agent/lose", agent=agent)
                 os.kill(pid, signal.SIGSTOP)
         with suspended(*etcd_pids):
-            wait_for_reseed(cluster)
+            reseed_when_advised(cluster)
         for agent in agents:
             cluster.stand.inject("agent/return", agent=agent)
         wait_for_leftovers(cluster, "writes")

@@ -28,6 +28,8 @@ from tests.end_to_end.stand import get, is_running, processes_below, until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.waiting import LIMIT
 
+BY_TIMEOUT = (QUICK_RESEED, "-reseed-policy=timeout")
+
 
 @pytest.mark.parametrize("version", ["3.4.23", pytest.param("3.5.30", marks=pytest.mark.long)])
 def test_losing_two_of_three_members_reseeds_from_the_survivor(
@@ -187,7 +189,7 @@ def test_a_reseed_is_cancelled_if_the_unreachable_majority_reconnects_in_time(
     The three return before etcd-4 has confirmed its hold.  The holds are released, and the same
     members serve the same cluster again.
     """
-    with running_cluster(tmp_path, QUICK_RESEED, size=5, mesos=SHORT_AGENT_TIMEOUT) as cluster:
+    with running_cluster(tmp_path, *BY_TIMEOUT, size=5, mesos=SHORT_AGENT_TIMEOUT) as cluster:
         before, lost = cluster.members(), ["etcd-1", "etcd-2", "etcd-3"]
         agents = [before[name]["hostname"] for name in lost]
         majority_pids = [cluster.etcd_pid(name) for name in lost]
@@ -219,7 +221,7 @@ def test_an_unreachable_majority_that_returns_after_a_reseed_is_stopped(tmp_path
 
     No later write to the old members reaches the new cluster.
     """
-    with running_cluster(tmp_path, QUICK_RESEED, mesos=SHORT_AGENT_TIMEOUT) as cluster:
+    with running_cluster(tmp_path, *BY_TIMEOUT, mesos=SHORT_AGENT_TIMEOUT) as cluster:
         hosts = {name: cluster.members()[name]["hostname"] for name in ("etcd-1", "etcd-2")}
         etcd_pids = [cluster.etcd_pid(name) for name in hosts]
         with cluster.writing() as writer:
