@@ -623,7 +623,7 @@ class Faults:
             voters, hosts = self._switch_majority_off()
             cluster.witness.survey(voters, given_up=[host.address for host in hosts])
             cluster.wait_for(
-                lambda: "ctl reseed" in str(cluster.stats().get("findings")),
+                lambda: "ctl reseed" in cluster.stats().get("why", ""),
                 "the scheduler advises a reseed",
             )
             cluster.ctl("reseed", "-yes")

@@ -186,9 +186,10 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
     if all(spec.restores and spec.data_from for spec in specs):
         return  # such tasks only preserve the data of former members
     dead = ledger.knowledge_of(fact.process).reported_dead
-    recorded = {task.id for member in record.members for task in member.tasks}
+    # After a rollback of the record, a task's ID may have been used again on another agent.
+    agent_of = {task.id: task.agent_id for member in record.members for task in member.tasks}
     pending = {task.id for task in fact.command.tasks}
-    alive = {task_id for task_id in recorded - dead if task_id in ledger.launched}
+    alive = {task_id for task_id in agent_of.keys() - dead if task_id in ledger.launched}
     may_run = alive | pending
     # Passing `before` also allows the record's current size, which exceeds the target in a shrink.
     limit = member_limit(record, before=record)
@@ -196,7 +197,7 @@ def launches_stay_within_the_size(ledger: Ledger, fact: CommandSent) -> Iterator
     member_names = {task_id.rpartition("-")[0] for task_id in may_run}
     if len(member_names) > limit:
         yield f"{len(may_run)} tasks may run: {', '.join(sorted(may_run))}"
-    agents = [ledger.agent_of_task[task_id] for task_id in may_run - pending]
+    agents = [agent_of[task_id] for task_id in may_run - pending]
     agents += [task.agent_id for task in fact.command.tasks]
     if ledger.settings.single_instance_per_agent and len(set(agents)) < len(agents):
         yield f"two tasks are on one agent: {', '.join(sorted(agents))}"
