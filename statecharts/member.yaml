@@ -1,4 +1,4 @@
-# A member's life cycle.  The conditions and actions are in etcdmesos/cluster/member_steps.py.
+# A member's life cycle.  The conditions and actions are in etcdmesos/cluster/steps/member_steps.py.
 # `make statecharts` generates member.md from this file.
 name: member
 about: >

@@ -7,11 +7,11 @@ from typing import Any
 
 from etcdmesos.change_log import controller as follower
 from etcdmesos.cluster import controller as cluster
-from etcdmesos.cluster.decisions import Machine
-from etcdmesos.cluster.member_steps import MEMBER
 from etcdmesos.cluster.migration.decisions import MOVE
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore.decisions import RESTORE
+from etcdmesos.cluster.steps.decisions import Machine
+from etcdmesos.cluster.steps.member_steps import MEMBER
 from etcdmesos.executor import controller as executor_core
 from etcdmesos.proxy import controller as proxy
 from etcdmesos.statemachine.definition import Definition, parse

@@ -9,18 +9,7 @@ from typing import cast
 
 from attrs import evolve
 
-from etcdmesos.cluster import (
-    agent_operations,
-    archive_record,
-    certificates,
-    connections,
-    offer_plan,
-    outcomes,
-    pause,
-    replies,
-    uninstall,
-    volumes,
-)
+from etcdmesos.cluster import certificates, connections, outcomes, replies
 from etcdmesos.cluster.backups import change_log, checks, drills, endings, schedule, survey
 from etcdmesos.cluster.backups import observe as backups
 from etcdmesos.cluster.backups import retention as backup_retention
@@ -34,6 +23,7 @@ from etcdmesos.cluster.invariants.step import FENCED_COMMANDS, check_invariants
 from etcdmesos.cluster.leftovers import orders as leftover_orders
 from etcdmesos.cluster.leftovers import plan as leftovers
 from etcdmesos.cluster.leftovers import tasks as leftover_tasks
+from etcdmesos.cluster.lifecycle import archive_record, pause, uninstall
 from etcdmesos.cluster.lost_record import late_tasks
 from etcdmesos.cluster.lost_record import plan as rebuild
 from etcdmesos.cluster.membership import (
@@ -65,6 +55,7 @@ from etcdmesos.cluster.observe import (
 )
 from etcdmesos.cluster.observe import expiry as expiry_reports
 from etcdmesos.cluster.observe.pruning import prune_views
+from etcdmesos.cluster.offers import offer_plan
 from etcdmesos.cluster.queries.damage import (
     has_damaged_data,
     is_given_up,
@@ -94,6 +85,7 @@ from etcdmesos.cluster.state.model import Context, Leadership, Model
 from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.storage import agent_operations, volumes
 from etcdmesos.cluster.tasks import stopping
 from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.controller import functions_defined_in

@@ -2,11 +2,11 @@
 
 import pytest
 
-from etcdmesos.cluster.agent_operations import MAX_REGISTERING
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.agents import open_operations, with_open_operations
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
+from etcdmesos.cluster.storage.agent_operations import MAX_REGISTERING
 from tests.cluster.setups import stage_after
 
 HEALTHY = "given healthy role=etcd volume=4000"

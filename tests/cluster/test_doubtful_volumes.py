@@ -6,12 +6,12 @@ import json
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.doubtful_volumes import with_volume_report, without_freed_disks
 from etcdmesos.cluster.state.commands import DestroyVolumes, Launch
 from etcdmesos.cluster.state.events import OffersReceived, TaskUpdated
 from etcdmesos.cluster.state.settings import VolumeSettings, VolumeType
-from etcdmesos.cluster.unknown_data import unread_leftover
-from etcdmesos.cluster.volumes import abandoned_volume_warnings
+from etcdmesos.cluster.storage.doubtful_volumes import with_volume_report, without_freed_disks
+from etcdmesos.cluster.storage.unknown_data import unread_leftover
+from etcdmesos.cluster.storage.volumes import abandoned_volume_warnings
 from etcdmesos.mesos.resources import Resource, disk_root, volume_id, without_volume
 from etcdmesos.mesos.tasks import TaskState
 from tests.cluster import make

@@ -3,8 +3,8 @@
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.migration.members import new_external_member, updated_from_member_list
+from etcdmesos.cluster.steps.member_steps import advance_member
 from tests.cluster.stage_moving import external_member_entry
 
 

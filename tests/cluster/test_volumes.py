@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.model import (
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import why
-from etcdmesos.cluster.volumes import (
+from etcdmesos.cluster.storage.volumes import (
     MISSING_VOLUME_TIMEOUT_SECONDS,
     VOLUME_REOFFER_SECONDS,
     plan_volumes,

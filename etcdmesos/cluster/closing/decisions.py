@@ -2,9 +2,9 @@
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.state.closure import ClosingView, Closure, ClosureStage
 from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.steps.decisions import Decision, Machine
 from etcdmesos.statemachine.context import event_of
 
 

@@ -11,7 +11,6 @@ from attrs import evolve
 
 from etcdmesos.change_log.controller import closed_mark_removed, is_marked_closed, new_backup_reason
 from etcdmesos.cluster.closing import decisions
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.alarms import CORRUPT
 from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_alarm
 from etcdmesos.cluster.queries.health import assess, health_unknown
@@ -21,6 +20,7 @@ from etcdmesos.cluster.state.commands import AllowWrites, Command, StopWrites
 from etcdmesos.cluster.state.events import CommandDone, CommandFailed, WritesStopped
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.etcd.errors import is_access_denied
 from etcdmesos.etcd.members import Alarm, MemberHealth
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY, event_of

@@ -7,7 +7,7 @@ exited, a new task does that (`tasks.py`).  The snapshot goes to the backup targ
 else into the sandbox (`export.py`).  `release.py` discards the data when the gate allows it,
 `room.py` finds data that blocks a new member, and `plan.py` puts the steps in order.
 
-Data that the record does not know is treated in the same way (`cluster/unknown_data.py`).
+Data that the record does not know is treated in the same way (`cluster/storage/unknown_data.py`).
 
 A member that was removed as corrupt is kept, too.  Its etcd exits by itself, and its data is
 neither measured nor uploaded.

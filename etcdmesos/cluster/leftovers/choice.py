@@ -10,7 +10,6 @@ from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_of, parse_backup_name
 from etcdmesos.cluster.leftovers.known import mark_returned
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.members import is_unreachable, last_report
@@ -20,7 +19,8 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Leftover, Member, Role
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import RestorePoint
-from etcdmesos.cluster.unknown_data import unread_leftover
+from etcdmesos.cluster.steps.member_steps import advance_member
+from etcdmesos.cluster.storage.unknown_data import unread_leftover
 from etcdmesos.protocol.orders import ExecutorState
 
 

@@ -4,7 +4,7 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, EvictLeftover, Wait
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Leftover
-from etcdmesos.cluster.volumes import end_volume_retention, retire_volumes
+from etcdmesos.cluster.storage.volumes import end_volume_retention, retire_volumes
 
 
 def release_if_due(context: Context, leftover: Leftover) -> Context:

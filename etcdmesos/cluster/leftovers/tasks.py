@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from etcdmesos.cluster.leftovers.known import mark_returned, update_leftover_view
-from etcdmesos.cluster.missing_data import record_data_not_found
 from etcdmesos.cluster.placement import places
 from etcdmesos.cluster.placement.offered import without_members_ports
 from etcdmesos.cluster.queries.addresses import found_by_name_only
@@ -39,8 +38,9 @@ from etcdmesos.cluster.state.model import (
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.storage.missing_data import record_data_not_found
+from etcdmesos.cluster.storage.volumes import OFFER_SEARCH_SECONDS, RECONCILE_INTERVAL_SECONDS
 from etcdmesos.cluster.tasks.launch import leftover_task, with_task
-from etcdmesos.cluster.volumes import OFFER_SEARCH_SECONDS, RECONCILE_INTERVAL_SECONDS
 from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import claimed_resources, port_ranges, volume_id, with_claim_usable

@@ -11,7 +11,6 @@ from etcdmesos.cluster.lost_record.remains import (
     possible_data_copies,
     recorded_task,
 )
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.migration.decisions import by_unique_name
 from etcdmesos.cluster.migration.members import (
     OWN_MEMBER_NAME,
@@ -41,8 +40,9 @@ from etcdmesos.cluster.state.record import (
     Role,
     task_number,
 )
+from etcdmesos.cluster.steps.member_steps import advance_member
+from etcdmesos.cluster.storage.unknown_data import member_from_volume, placeholder_task
 from etcdmesos.cluster.tasks.labels import Labels
-from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task
 from etcdmesos.etcd.members import (
     ListedMember,
     MemberList,

@@ -6,7 +6,7 @@ from etcdmesos.cluster.leftovers.known import mark_returned
 from etcdmesos.cluster.lost_record.building import member_without_task
 from etcdmesos.cluster.queries.stale_record import member_name
 from etcdmesos.cluster.state.model import Context, with_leftovers
-from etcdmesos.cluster.unknown_data import unread_leftover, with_reported_task
+from etcdmesos.cluster.storage.unknown_data import unread_leftover, with_reported_task
 
 
 def keep_unknown_tasks(context: Context) -> Context:

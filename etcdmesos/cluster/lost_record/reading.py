@@ -14,11 +14,11 @@ from etcdmesos.cluster.lost_record.choice import (
     reading_deadline,
 )
 from etcdmesos.cluster.lost_record.remains import MesosInventory, possible_data_copies
-from etcdmesos.cluster.missing_data import search_pause
 from etcdmesos.cluster.queries.leftovers import accepts_commands, is_running, leftover_view_of
 from etcdmesos.cluster.state.model import Context, with_leftovers
 from etcdmesos.cluster.state.observations import DescribeRequests
 from etcdmesos.cluster.state.record import Leftover
+from etcdmesos.cluster.storage.missing_data import search_pause
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import DescribeCopy

@@ -15,8 +15,12 @@ from etcdmesos.cluster.state.record import (
     RecordedTask,
     task_number,
 )
+from etcdmesos.cluster.storage.unknown_data import (
+    member_from_volume,
+    placeholder_task,
+    unread_leftover,
+)
 from etcdmesos.cluster.tasks.labels import Labels
-from etcdmesos.cluster.unknown_data import member_from_volume, placeholder_task, unread_leftover
 from etcdmesos.mesos.master_state import ListedFramework, ListedTask, MasterState
 from etcdmesos.mesos.resources import claim_of
 from etcdmesos.mesos.tasks import ALIVE, DEAD, MAY_RUN, PRESUMED_GONE, REFUSED

@@ -13,9 +13,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.connections import poll_master_state
-from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.sandbox_check import check_sandboxes_of_gone_tasks
 from etcdmesos.cluster.placement.offered import (
     excluded_agent_reasons,
@@ -44,8 +42,10 @@ from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import AgentFailures, Failure, Placement
 from etcdmesos.cluster.state.record import Member, Origin, Step
 from etcdmesos.cluster.state.restore import Restore, RestoreStage
+from etcdmesos.cluster.steps.member_steps import advance_member, assume_started
+from etcdmesos.cluster.storage.agent_operations import check_agents, send_accept
+from etcdmesos.cluster.storage.volumes import retire_volumes
 from etcdmesos.cluster.tasks.launch import new_member, server_task
-from etcdmesos.cluster.volumes import retire_volumes
 from etcdmesos.mesos.resources import resource_totals
 from etcdmesos.statemachine.asking import deterministic_jitter, exponential_backoff
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY

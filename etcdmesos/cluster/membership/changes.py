@@ -9,8 +9,6 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents, send_accept
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import start_join_timer
 from etcdmesos.cluster.membership.client_drain import wait_for_drain
 from etcdmesos.cluster.membership.departure import may_leave
@@ -33,6 +31,8 @@ from etcdmesos.cluster.state.commands import (
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import ChangeKind, Member, MembershipChange, Step
+from etcdmesos.cluster.steps.member_steps import advance_member
+from etcdmesos.cluster.storage.agent_operations import check_agents, send_accept
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.etcd.members import ListedMember, MemberList
 

@@ -8,10 +8,8 @@ is started in etcd while no quorum serves.
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
 from etcdmesos.cluster.corruption.schedule import compare_before_adding
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import start_join_timer
 from etcdmesos.cluster.membership.changes import (
     continue_change,
@@ -60,6 +58,8 @@ from etcdmesos.cluster.state.record import (
     Step,
     task_number,
 )
+from etcdmesos.cluster.steps.member_steps import advance_member
+from etcdmesos.cluster.storage.agent_operations import check_agents
 from etcdmesos.cluster.tasks.launch import new_learner
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY

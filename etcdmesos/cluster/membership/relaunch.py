@@ -7,9 +7,6 @@ restarted here, too, after `planned_restart.py` has stopped it.
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents, send_accept
-from etcdmesos.cluster.doubtful_volumes import with_doubtful_volume
-from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.absence import reset_absence_timer
 from etcdmesos.cluster.membership.planned_restart import without_restart_mark
 from etcdmesos.cluster.membership.record_check import (
@@ -28,7 +25,6 @@ from etcdmesos.cluster.membership.restartable import (
     seed_address_problem,
 )
 from etcdmesos.cluster.membership.sandbox_check import check_sandbox
-from etcdmesos.cluster.missing_data import record_data_reappeared
 from etcdmesos.cluster.placement.places import offers_of_members_machine, restart_shortage
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.health import Assessment, assess
@@ -59,6 +55,10 @@ from etcdmesos.cluster.state.observations import NEVER_PROBED, RestartView
 from etcdmesos.cluster.state.placement import Placement
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Step
 from etcdmesos.cluster.state.settings import Settings, VolumeType
+from etcdmesos.cluster.steps.member_steps import advance_member, assume_started
+from etcdmesos.cluster.storage.agent_operations import check_agents, send_accept
+from etcdmesos.cluster.storage.doubtful_volumes import with_doubtful_volume
+from etcdmesos.cluster.storage.missing_data import record_data_reappeared
 from etcdmesos.cluster.tasks.launch import server_task, with_task
 from etcdmesos.mesos.resources import disk_type
 from etcdmesos.statemachine.asking import exponential_backoff

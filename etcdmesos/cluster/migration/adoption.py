@@ -9,7 +9,6 @@ from collections.abc import Iterator
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.migration.decisions import (
     MOVE,
     Adopted,
@@ -32,6 +31,7 @@ from etcdmesos.cluster.state.migration import AdoptionView
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.state.settings import Settings
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.etcd.members import (
     MAX_MEASURED_TXN_OPS,
     FoundCluster,

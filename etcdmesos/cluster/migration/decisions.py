@@ -9,12 +9,12 @@ from collections.abc import Sequence
 
 from attrs import evolve, frozen
 
-from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.migration.members import new_external_member, with_client_url
 from etcdmesos.cluster.state.migration import Invitation, Move, MoveStage
 from etcdmesos.cluster.state.model import Context, MembershipView, Model
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Origin, Role, Step
+from etcdmesos.cluster.steps.decisions import Decision, Machine
 from etcdmesos.etcd.members import FoundCluster, FoundMember, ListedMember
 from etcdmesos.statemachine.context import event_of
 

@@ -4,11 +4,11 @@ import re
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.migration import ExternalUrls
 from etcdmesos.cluster.state.record import Member, Record, Role, Step
+from etcdmesos.cluster.steps.member_steps import advance_member
 from etcdmesos.etcd.members import (
     ListedMember,
     is_loopback_url,

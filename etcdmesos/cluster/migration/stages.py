@@ -6,7 +6,6 @@ During an adoption it marks external members as leaving, and during a move-out t
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.migration.decisions import (
     MOVE,
     AllMembersExternal,
@@ -18,6 +17,7 @@ from etcdmesos.cluster.state.commands import FindOutsiders
 from etcdmesos.cluster.state.migration import MoveStage
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_MOVE, Member, Record, Step
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 STEPS_BEFORE_START = (Step.ADDING, Step.LAUNCHING)

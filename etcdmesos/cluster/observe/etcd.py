@@ -5,7 +5,6 @@ from attrs import evolve
 from etcdmesos.cluster.health.measurements import measure_performance
 from etcdmesos.cluster.health.probes import next_multiple_of_interval, next_probe_at
 from etcdmesos.cluster.health.replication import apply_leader_report
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.absence import reset_absence_timer, start_join_timer
 from etcdmesos.cluster.membership.replacement import foreign_entries
 from etcdmesos.cluster.migration.members import updated_from_member_list
@@ -23,6 +22,7 @@ from etcdmesos.cluster.state.growth import Growth
 from etcdmesos.cluster.state.model import Context, WriteProbeView
 from etcdmesos.cluster.state.observations import MemberView
 from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.cluster.steps.member_steps import advance_member
 from etcdmesos.etcd.failures import FailureKind
 from etcdmesos.etcd.members import MemberHealth, MemberList
 from etcdmesos.statemachine.context import event_of

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.membership.new_agents import has_new_agent
-from etcdmesos.cluster.missing_data import search_again_after_agent_change
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new, starts_with_volumes
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
@@ -17,8 +16,9 @@ from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, 
 from etcdmesos.cluster.state.placement import ZoneSearch
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.storage.missing_data import search_again_after_agent_change
+from etcdmesos.cluster.storage.volumes import save_unknown_volumes
 from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
-from etcdmesos.cluster.volumes import save_unknown_volumes
 from etcdmesos.mesos.master_state import MasterState
 from etcdmesos.mesos.roles import NO_ROLE
 from etcdmesos.statemachine.asking import exponential_backoff

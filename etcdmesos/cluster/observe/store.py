@@ -26,8 +26,8 @@ from etcdmesos.cluster.state.model import (
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
 from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
+from etcdmesos.cluster.storage.volumes import save_unknown_volumes, with_abandoned_volume_warning
 from etcdmesos.cluster.tasks.stopping import unstopped_member_warnings
-from etcdmesos.cluster.volumes import save_unknown_volumes, with_abandoned_volume_warning
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 

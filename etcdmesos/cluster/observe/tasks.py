@@ -10,10 +10,7 @@ only if it also fails to answer for -member-timeout (`membership/replacement.py`
 
 from attrs import evolve
 
-from etcdmesos.cluster.doubtful_volumes import with_volume_report
-from etcdmesos.cluster.member_steps import advance_member, assume_started
 from etcdmesos.cluster.membership.absence import reset_absence_timer
-from etcdmesos.cluster.missing_data import record_data_not_found, record_data_reappeared
 from etcdmesos.cluster.observe.copies import record_etcd_down_cause
 from etcdmesos.cluster.queries.addresses import found_by_name_only
 from etcdmesos.cluster.queries.busy_members import may_be_loading
@@ -43,7 +40,10 @@ from etcdmesos.cluster.state.record import (
     Member,
     Step,
 )
-from etcdmesos.cluster.unknown_data import with_reported_task
+from etcdmesos.cluster.steps.member_steps import advance_member, assume_started
+from etcdmesos.cluster.storage.doubtful_volumes import with_volume_report
+from etcdmesos.cluster.storage.missing_data import record_data_not_found, record_data_reappeared
+from etcdmesos.cluster.storage.unknown_data import with_reported_task
 from etcdmesos.mesos.containers import absolute_sandbox_path
 from etcdmesos.mesos.tasks import ALIVE, MAY_RUN, REFUSED, TaskState, TaskStatus
 from etcdmesos.protocol.member_spec import DOWN, DRAINING, parse_update_data

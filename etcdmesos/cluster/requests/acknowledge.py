@@ -2,7 +2,7 @@
 
 from attrs import evolve
 
-from etcdmesos.cluster.data_loss import unacknowledged_losses
+from etcdmesos.cluster.queries.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.known_backups import lineage_backups
 from etcdmesos.cluster.queries.protections import missing_flags, weaker_protections_warning
 from etcdmesos.cluster.reason import refusal

@@ -1,6 +1,5 @@
 """The command `cancel-restore`, which cancels the restore of a lost cluster."""
 
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
@@ -12,6 +11,7 @@ from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.restore.starting import drop_pending_restore
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin
+from etcdmesos.cluster.steps.decisions import decide
 
 
 def cancel_restore_blocker(model: Model) -> Reason | None:

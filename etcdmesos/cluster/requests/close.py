@@ -10,7 +10,6 @@ from etcdmesos.change_log.controller import new_backup_reason, require_fresh_use
 from etcdmesos.cluster.backups.drills import last_drill
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseAccepted, ReopenAccepted, ReopenForced
 from etcdmesos.cluster.corruption.comparing import may_be_corrupt
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
 from etcdmesos.cluster.queries.health import assess
@@ -36,6 +35,7 @@ from etcdmesos.cluster.status.closing import (
     TWO_CLUSTERS_WARNING,
     closure_stats,
 )
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.statemachine.context import event_of
 
 STALE_MARK_WARNING = (

@@ -9,7 +9,6 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.missing_data import stop_waiting_for_data
 from etcdmesos.cluster.observe.tasks import gives_up_data, record_task_death
 from etcdmesos.cluster.queries.health import assess, is_serving_or_leader
 from etcdmesos.cluster.queries.members import assumed_unreachable, seconds_silent, statuses
@@ -30,6 +29,7 @@ from etcdmesos.cluster.safety.acts import BeginReseed, RestoreLost
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member, Purpose, Record, RecordedTask
+from etcdmesos.cluster.storage.missing_data import stop_waiting_for_data
 from etcdmesos.mesos.tasks import ALIVE, TaskState, TaskStatus
 from etcdmesos.statemachine.context import event_of
 from etcdmesos.statemachine.step import TimerFired

@@ -6,7 +6,6 @@ External members are those that run outside Mesos.  The operator starts and stop
 import re
 from typing import Any
 
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.migration.decisions import (
     MOVE,
     ExternalMemberInvited,
@@ -32,6 +31,7 @@ from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
 from etcdmesos.cluster.state.events import MoveOutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.status.member_requests import end_of_move_in
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.etcd.members import parse_etcd_url
 from etcdmesos.statemachine.context import event_of
 

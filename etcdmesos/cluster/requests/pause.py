@@ -1,7 +1,7 @@
 """The commands `pause` and `resume`.  A paused scheduler only monitors the cluster."""
 
+from etcdmesos.cluster.lifecycle.pause import end_pause
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker, reset_failed_learners
-from etcdmesos.cluster.pause import end_pause
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, succeeded

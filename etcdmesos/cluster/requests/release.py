@@ -23,7 +23,7 @@ from etcdmesos.cluster.safety.acts import DropLeftover
 from etcdmesos.cluster.state.events import ReleaseAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.status.leftovers import count_unique_writes, describe_kept_data
-from etcdmesos.cluster.volumes import end_volume_retention, retire_volumes
+from etcdmesos.cluster.storage.volumes import end_volume_retention, retire_volumes
 from etcdmesos.statemachine.context import event_of
 
 

@@ -6,7 +6,6 @@ unreachable members are not serving.
 
 from typing import Any
 
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.health.availability import is_silent_without_report
 from etcdmesos.cluster.queries.copies import copy_of_member, newest_backup, newest_logged_revision
 from etcdmesos.cluster.queries.health import assess
@@ -43,6 +42,7 @@ from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.status.reseed import describe_reseed, harmless_remedy
 from etcdmesos.cluster.status.why import reasons
+from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.statemachine.context import event_of
 

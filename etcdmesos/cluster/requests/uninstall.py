@@ -22,7 +22,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import reasons
-from etcdmesos.cluster.volumes import describe_volumes, with_unknown_volumes
+from etcdmesos.cluster.storage.volumes import describe_volumes, with_unknown_volumes
 from etcdmesos.statemachine.context import event_of
 
 

@@ -6,13 +6,13 @@ members are added as usual.  This module sends no commands itself.
 
 from typing import Any
 
-from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster
 from etcdmesos.cluster.leftovers.choice import leftovers_after_reseed
 from etcdmesos.cluster.membership.removal import release_tasks_and_volumes
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
 from etcdmesos.cluster.state.record import MAX_RECOVERY_HISTORY, Member
 from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
 from etcdmesos.cluster.state.restore import CompletedRestore, RestorePoint
+from etcdmesos.cluster.steps.cutover import describe_data_locations, replace_cluster
 from etcdmesos.etcd.raft_log import committed_revision
 
 

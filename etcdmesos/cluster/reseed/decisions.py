@@ -10,7 +10,6 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.survivor import queue_survivor_backup
-from etcdmesos.cluster.decisions import Decision, Machine
 from etcdmesos.cluster.queries.addresses import names_at_new_address
 from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import recovery_report, seed_of, stopped_names
@@ -30,6 +29,7 @@ from etcdmesos.cluster.state.restore import (
     RestorePoint,
     Rollback,
 )
+from etcdmesos.cluster.steps.decisions import Decision, Machine
 from etcdmesos.statemachine.context import event_of
 
 

@@ -10,7 +10,6 @@ from etcdmesos.backups.changes import SEGMENT_SUFFIX
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.backups.moment import END
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.known_backups import describe_read_failure
 from etcdmesos.cluster.queries.recovery_attempt import members_not_stopped
 from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
@@ -23,12 +22,13 @@ from etcdmesos.cluster.reseed.decisions import (
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log
 from etcdmesos.cluster.safety.seed_choice import backup_revision_if_newer, newer_backup
-from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
 from etcdmesos.cluster.state.target_notes import backup_notes_of
+from etcdmesos.cluster.steps.decisions import decide
+from etcdmesos.cluster.steps.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.statemachine.context import event_of
 
 

@@ -15,11 +15,11 @@ from etcdmesos.cluster.queries.recovery_attempt import (
 )
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log, gate
-from etcdmesos.cluster.snapshot_download import max_snapshot_bytes
 from etcdmesos.cluster.state.model import Context, Model, SentCommand
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestorePoint
+from etcdmesos.cluster.steps.snapshot_download import max_snapshot_bytes
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import Order

@@ -6,7 +6,6 @@ commit a write.
 
 from attrs import frozen
 
-from etcdmesos.cluster.decisions import NotYet
 from etcdmesos.cluster.queries.members import down_reason, probe_failure_details
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
@@ -20,6 +19,7 @@ from etcdmesos.cluster.safety.acts import DiscardSeed, Wait
 from etcdmesos.cluster.state.commands import ListMembers, ProbeProgress
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.steps.decisions import NotYet
 from etcdmesos.etcd.members import MemberHealth
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.member_spec import Down

@@ -11,8 +11,6 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import Decision, NotYet, decide
-from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.known_backups import restore_advice
 from etcdmesos.cluster.queries.leftovers import former_survivors
 from etcdmesos.cluster.queries.members import (
@@ -63,10 +61,12 @@ from etcdmesos.cluster.safety.acts import (
     StopOldCluster,
     Wait,
 )
-from etcdmesos.cluster.snapshot_download import publish_snapshot, revoke_download_url
 from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed, ReseedStage
+from etcdmesos.cluster.steps.decisions import Decision, NotYet, decide
+from etcdmesos.cluster.steps.snapshot_download import publish_snapshot, revoke_download_url
+from etcdmesos.cluster.storage.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.tasks.stopping import stop_tasks
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import ExecutorState

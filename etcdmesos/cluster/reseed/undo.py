@@ -14,7 +14,6 @@ from collections.abc import Iterable
 
 from etcdmesos.backups.history import last_reachable_revision
 from etcdmesos.cluster.backups.survivor import start_undo_backup
-from etcdmesos.cluster.decisions import Decision, NotYet
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum import has_quorum, possible_voter_sets, quorum_impossible
@@ -25,6 +24,7 @@ from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
+from etcdmesos.cluster.steps.decisions import Decision, NotYet
 from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
 

@@ -2,13 +2,13 @@
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import Decision, decide
 from etcdmesos.cluster.restore import decisions as d
 from etcdmesos.cluster.restore.decisions import RESTORE
 from etcdmesos.cluster.restore.permission import describe_damage
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.restore import Restore, RestorePoint
+from etcdmesos.cluster.steps.decisions import Decision, decide
 
 
 def apply_check_result(context: Context, restore: Restore, decision: Decision) -> Context:

@@ -3,7 +3,6 @@
 This module sends no commands itself.
 """
 
-from etcdmesos.cluster.cutover import describe_data_locations, replace_cluster
 from etcdmesos.cluster.leftovers.choice import leftovers_after_restore
 from etcdmesos.cluster.state.bootstrap import BootstrapView
 from etcdmesos.cluster.state.model import Context, Model, with_leftovers
@@ -17,7 +16,8 @@ from etcdmesos.cluster.state.restore import (
     RestorePoint,
     RestoreView,
 )
-from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.cluster.steps.cutover import describe_data_locations, replace_cluster
+from etcdmesos.cluster.storage.volumes import retire_volumes
 
 
 def cut_over(context: Context, restore: Restore, seed: Member) -> Context:

@@ -7,9 +7,7 @@ then saves the new stage.  `stages.py` sends the commands of that stage.
 from attrs import evolve, frozen
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.decisions import Decision, Machine, decide
 from etcdmesos.cluster.leftovers.choice import leftovers_after_failed_restore
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.membership.bootstrap import (
     back_off_from_failed_agents,
     launch_members_together,
@@ -35,7 +33,9 @@ from etcdmesos.cluster.state.restore import (
     RestoreStage,
     RestoreView,
 )
-from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.cluster.steps.decisions import Decision, Machine, decide
+from etcdmesos.cluster.steps.member_steps import advance_member
+from etcdmesos.cluster.storage.volumes import retire_volumes
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 

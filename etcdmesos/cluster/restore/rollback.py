@@ -12,7 +12,6 @@ and one of them restores the backup.  If that fails, they restart with their own
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
@@ -21,11 +20,12 @@ from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.restore.permission import describe_damage, expected_backup, required_origin
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverRunning
-from etcdmesos.cluster.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint, Rollback
+from etcdmesos.cluster.steps.decisions import decide
+from etcdmesos.cluster.steps.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 

@@ -9,11 +9,8 @@ from collections.abc import Callable, Mapping
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents
-from etcdmesos.cluster.decisions import Decision, NotYet, decide
 from etcdmesos.cluster.membership.bootstrap import all_tasks_dead_or_unreachable
 from etcdmesos.cluster.membership.restartable import has_untried_restart
-from etcdmesos.cluster.missing_data import search_pause
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.damage import is_given_up
@@ -37,16 +34,19 @@ from etcdmesos.cluster.restore.permission import (
     required_origin,
 )
 from etcdmesos.cluster.safety.origin import earlier_backups_blocker, unlisted_target_blocker
-from etcdmesos.cluster.snapshot_download import (
+from etcdmesos.cluster.state.commands import CheckBackup, Trial
+from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.record import Member, Origin
+from etcdmesos.cluster.state.restore import Restore, RestoreStage, RestoreView
+from etcdmesos.cluster.steps.decisions import Decision, NotYet, decide
+from etcdmesos.cluster.steps.snapshot_download import (
     backup_command_in_progress,
     max_snapshot_bytes,
     publish_snapshot,
     revoke_download_url,
 )
-from etcdmesos.cluster.state.commands import CheckBackup, Trial
-from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Member, Origin
-from etcdmesos.cluster.state.restore import Restore, RestoreStage, RestoreView
+from etcdmesos.cluster.storage.agent_operations import check_agents
+from etcdmesos.cluster.storage.missing_data import search_pause
 from etcdmesos.mesos.resources import claims_in, volume_id
 from etcdmesos.protocol import orders
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY

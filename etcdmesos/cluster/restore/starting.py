@@ -10,9 +10,7 @@ the restore is pending until its source has been read, so that a bad source stop
 from attrs import evolve
 
 from etcdmesos.backups.source import Source
-from etcdmesos.cluster.decisions import decide
 from etcdmesos.cluster.membership.restartable import has_untried_restart
-from etcdmesos.cluster.missing_data import search_for_data_if_awaited
 from etcdmesos.cluster.queries.damage import is_given_up
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
 from etcdmesos.cluster.queries.members import all_members_exited, reachable_members
@@ -26,6 +24,8 @@ from etcdmesos.cluster.safety.origin import origin_flag_pending
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import BY_DAMAGE
 from etcdmesos.cluster.state.restore import Restore, RestoreStage, Rollback
+from etcdmesos.cluster.steps.decisions import decide
+from etcdmesos.cluster.storage.missing_data import search_for_data_if_awaited
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 

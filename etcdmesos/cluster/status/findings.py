@@ -14,7 +14,6 @@ from etcdmesos.cluster.backups.drills import drill_problem
 from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.corruption.alarm import corrupt_alarm_next_step
 from etcdmesos.cluster.corruption.comparing import why_not_compared
-from etcdmesos.cluster.data_loss import unacknowledged_losses
 from etcdmesos.cluster.health.availability import (
     is_absent_as_planned,
     is_up,
@@ -26,6 +25,7 @@ from etcdmesos.cluster.placement.zones import zone_warnings
 from etcdmesos.cluster.queries.addresses import address_changed_reason, has_new_address
 from etcdmesos.cluster.queries.alarms import CORRUPT, NOSPACE
 from etcdmesos.cluster.queries.closing_alarm import is_closing_alarm
+from etcdmesos.cluster.queries.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.expiry import certificate_expired_at
 from etcdmesos.cluster.queries.health import (
     Assessment,

@@ -43,7 +43,7 @@ from etcdmesos.cluster.status.schedulers import scheduler_history
 from etcdmesos.cluster.status.timelines import timeline_history
 from etcdmesos.cluster.status.verdict import verdict_history
 from etcdmesos.cluster.status.why import reasons
-from etcdmesos.cluster.volumes import volumes_lost_with_agents
+from etcdmesos.cluster.storage.volumes import volumes_lost_with_agents
 from etcdmesos.mesos.tasks import ALIVE, PRESUMED_GONE, TaskStatus
 from etcdmesos.protocol.sandbox import lacks_data
 from etcdmesos.statemachine.step import Event, RecordLoaded

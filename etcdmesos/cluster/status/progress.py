@@ -16,6 +16,7 @@ from etcdmesos.cluster.health.availability import (
     is_starting_after_restart,
     leader_transfer_settling,
 )
+from etcdmesos.cluster.lifecycle.uninstall import tasks_to_stop
 from etcdmesos.cluster.membership.departure import member_in_planned_removal
 from etcdmesos.cluster.membership.planned_restart import in_restart_order
 from etcdmesos.cluster.queries.health import assess
@@ -35,7 +36,6 @@ from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.cluster.status.restore import abandoned_restore_reason, pending_restore_reasons
-from etcdmesos.cluster.uninstall import tasks_to_stop
 
 ROLLOUT = "rollout"
 

@@ -9,7 +9,6 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.cutover import describe_data_locations
 from etcdmesos.cluster.health.availability import (
     voters_hidden_from_scheduler,
     voters_missed_by_scheduler,
@@ -50,6 +49,7 @@ from etcdmesos.cluster.status.restore import (
     restore_history_entry,
     restore_point_fields,
 )
+from etcdmesos.cluster.steps.cutover import describe_data_locations
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 

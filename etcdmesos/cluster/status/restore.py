@@ -8,7 +8,6 @@ from typing import Any
 
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.backups.undo import repeat_note
-from etcdmesos.cluster.cutover import describe_data_locations
 from etcdmesos.cluster.lost_record.remains import find_mesos_inventory
 from etcdmesos.cluster.placement.offered import excluded_agent_reasons
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
@@ -19,7 +18,6 @@ from etcdmesos.cluster.reseed.seed import seed_verification_blocker
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DiscardSeed, RestoreOverRunning
 from etcdmesos.cluster.safety.origin import unlisted_target_blocker
-from etcdmesos.cluster.snapshot_download import backup_command_in_progress
 from etcdmesos.cluster.state.codec import by_stored_key
 from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model, without
@@ -35,6 +33,8 @@ from etcdmesos.cluster.state.restore import (
     RestoreStage,
 )
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
+from etcdmesos.cluster.steps.cutover import describe_data_locations
+from etcdmesos.cluster.steps.snapshot_download import backup_command_in_progress
 from etcdmesos.units import iso, iso_ms
 
 _OPERATOR_FIELDS = {"why": "the operator requested it", "by_operator": True}

@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from etcdmesos.cluster.data_loss import unacknowledged_losses
+from etcdmesos.cluster.queries.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
 from etcdmesos.cluster.reason import join_reasons

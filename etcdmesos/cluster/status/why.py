@@ -6,14 +6,13 @@ an operator should read them.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from etcdmesos.cluster.agent_operations import agent_wait_reasons
 from etcdmesos.cluster.defrag.running import current_defrag_step
-from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings
 from etcdmesos.cluster.health.availability import (
     availability,
     voters_hidden_from_scheduler,
     voters_missed_by_scheduler,
 )
+from etcdmesos.cluster.lifecycle.uninstall import tasks_to_stop
 from etcdmesos.cluster.lost_record.plan import rebuild_blocker
 from etcdmesos.cluster.membership.bootstrap import reason_to_abandon_bootstrap
 from etcdmesos.cluster.membership.client_drain import drain_blocker
@@ -73,9 +72,10 @@ from etcdmesos.cluster.status.restore import (
 )
 from etcdmesos.cluster.status.rollout import rollout_reasons
 from etcdmesos.cluster.status.starts import kept_options_reasons
+from etcdmesos.cluster.storage.agent_operations import agent_wait_reasons
+from etcdmesos.cluster.storage.doubtful_volumes import doubtful_volume_warnings
+from etcdmesos.cluster.storage.volumes import abandoned_volume_warnings
 from etcdmesos.cluster.tasks.stopping import stray_kill_blockers, unstopped_member_warnings
-from etcdmesos.cluster.uninstall import tasks_to_stop
-from etcdmesos.cluster.volumes import abandoned_volume_warnings
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 

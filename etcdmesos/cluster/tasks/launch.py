@@ -5,7 +5,6 @@ from collections.abc import Iterable, Mapping
 from attrs import evolve, frozen
 
 from etcdmesos.certificates.contents import members_name
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.launch_config import (
     NEW_HOSTNAME_KEY,
     VOLUME_DISK_KEY,
@@ -25,6 +24,7 @@ from etcdmesos.cluster.state.record import (
     task_number,
 )
 from etcdmesos.cluster.state.settings import Artifacts, Settings
+from etcdmesos.cluster.steps.member_steps import advance_member
 from etcdmesos.cluster.tasks.labels import LEFTOVER, PREFIX, labels_of
 from etcdmesos.etcd.members import MemberList
 from etcdmesos.mesos.containers import Container, mounts_for_old_sandbox

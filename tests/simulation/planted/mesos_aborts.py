@@ -1,7 +1,7 @@
 """These planted bugs send operations that abort a Mesos master or agent."""
 
-from etcdmesos.cluster import agent_operations
 from etcdmesos.cluster.queries import agents
+from etcdmesos.cluster.storage import agent_operations
 from etcdmesos.simulation.options import Cores
 from tests.simulation.planted.registry import planted, scheduler_with, with_patched_module
 

@@ -27,7 +27,7 @@ from etcdmesos.cluster.state.record import (
     Role,
     Step,
 )
-from etcdmesos.cluster.volumes import retire_volumes
+from etcdmesos.cluster.storage.volumes import retire_volumes
 from etcdmesos.etcd.members import ListedMember, MemberList
 from etcdmesos.mesos.resources import Resource, volume_id
 from etcdmesos.mesos.tasks import Task

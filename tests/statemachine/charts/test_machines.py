@@ -7,8 +7,6 @@ from typing import Any, get_args
 
 import pytest
 
-from etcdmesos.cluster.decisions import NONE, Decision, Machine
-from etcdmesos.cluster.member_steps import MEMBER, MemberEvent, advance_member
 from etcdmesos.cluster.reseed import decisions as reseed_decisions
 from etcdmesos.cluster.reseed.decisions import RESEED
 from etcdmesos.cluster.restore import decisions as restore_decisions
@@ -17,6 +15,8 @@ from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.record import Member, Role, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
+from etcdmesos.cluster.steps.decisions import NONE, Decision, Machine
+from etcdmesos.cluster.steps.member_steps import MEMBER, MemberEvent, advance_member
 from etcdmesos.errors import IllegalEvent
 from etcdmesos.statemachine.definition import read
 from etcdmesos.statemachine.triggers import event_name

@@ -9,8 +9,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import check_agents, send_accept
-from etcdmesos.cluster.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
 from etcdmesos.cluster.queries.agents import blocked_agents
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
@@ -22,7 +20,9 @@ from etcdmesos.cluster.state.commands import ReadAgents, Reconcile
 from etcdmesos.cluster.state.events import OperationUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
-from etcdmesos.cluster.unknown_data import member_from_volume, unread_leftover
+from etcdmesos.cluster.storage.agent_operations import check_agents, send_accept
+from etcdmesos.cluster.storage.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
+from etcdmesos.cluster.storage.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, claims_in, volume_id
 from etcdmesos.statemachine.context import event_of

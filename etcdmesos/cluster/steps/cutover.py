@@ -9,13 +9,13 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.cluster.member_steps import advance_member
 from etcdmesos.cluster.queries.kept_data import data_location
 from etcdmesos.cluster.state.corruption import ComparisonView
 from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, MembershipView
 from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.record import Member, Record
+from etcdmesos.cluster.steps.member_steps import advance_member
 
 
 def describe_data_locations(record: Record, members: Iterable[Member]) -> tuple[str, ...]:

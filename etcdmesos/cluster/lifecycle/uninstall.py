@@ -6,19 +6,19 @@ the first task is killed, and the result of each step is visible in Mesos or in 
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import SETTLE_SECONDS
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.health.probes import plan_probes
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, StopTask
-from etcdmesos.cluster.snapshot_download import revoke_download_url
 from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
+from etcdmesos.cluster.steps.snapshot_download import revoke_download_url
+from etcdmesos.cluster.storage.agent_operations import SETTLE_SECONDS
+from etcdmesos.cluster.storage.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
 from etcdmesos.mesos.tasks import ALIVE, TaskStatus
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 

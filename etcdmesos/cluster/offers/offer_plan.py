@@ -8,14 +8,13 @@ from collections.abc import Collection, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.agent_operations import plan_operations
 from etcdmesos.cluster.leftovers import tasks as leftovers
 from etcdmesos.cluster.membership.bootstrap import wants_offers_for_new_cluster
 from etcdmesos.cluster.membership.departure import leaving_voters
 from etcdmesos.cluster.membership.new_agents import members_running_without_agent
 from etcdmesos.cluster.membership.reconcile import wants_offers_for_new_member
 from etcdmesos.cluster.membership.restartable import members_due_for_restart, restart_plans
-from etcdmesos.cluster.offer_diagnosis import diagnose_missing_offers, record_unusable_agents
+from etcdmesos.cluster.offers.offer_diagnosis import diagnose_missing_offers, record_unusable_agents
 from etcdmesos.cluster.placement.offered import placements_for, usable_offers
 from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
@@ -25,7 +24,8 @@ from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import Decline, ReadAgents, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.volumes import volumes_need_offers
+from etcdmesos.cluster.storage.agent_operations import plan_operations
+from etcdmesos.cluster.storage.volumes import volumes_need_offers
 
 SHORT_REFUSAL_SECONDS = 1.0
 """If a declined offer will soon be needed, Mesos is asked to withhold it only for this long."""

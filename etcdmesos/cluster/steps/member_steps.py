@@ -7,8 +7,8 @@ from typing import Literal
 
 from attrs import evolve
 
-from etcdmesos.cluster.decisions import Machine
 from etcdmesos.cluster.state.record import Member, Role, Step
+from etcdmesos.cluster.steps.decisions import Machine
 
 MemberEvent = Literal[
     "launched",

@@ -1,0 +1,1 @@
+"""The planners that pause a cluster, uninstall it, or archive its record."""

@@ -1,0 +1,1 @@
+"""These planners decline unused offers, and explain why no agent has room."""

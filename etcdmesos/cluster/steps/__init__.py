@@ -1,0 +1,1 @@
+"""Changes of the record that several planners share."""
