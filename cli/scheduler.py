@@ -45,7 +45,7 @@ def _run(values: FlagValues, arguments: list[str]) -> int:
     config = to_config(SchedulerConfig, values)
     if values["adopt_dry_run"]:
         return _print_adoption_plan(config, values)
-    scheduler = Scheduler(config, from_file=values.from_file)
+    scheduler = Scheduler(config, given=values.settings, from_file=values.from_file)
     _start_logging(config, values)
     raise_open_file_limit()
     stop_on_signals(scheduler)

@@ -37,12 +37,11 @@ _GROUPS: dict[str, Sequence[str | f.Flag]] = {
     "etcd": ["etcd-option", "etcd-credentials-file", "auto-compaction-retention"],
     "TLS for members and clients": ["ca-cert-file"],
     "Failure detection and recovery": ["member-timeout"],
-    "Backups": ["backup-url", "backup-interval", "backup-public-key", "backup-private-key-file"],
+    "Backups": ["backup-url", "backup-interval", "backup-private-key-file"],
     "Restoring": ["scratch-dir", "restore-credentials-file", "restore-policy", "start-empty"],
     "Adopting a running cluster": ["adopt", _ADOPT_DRY_RUN, "adopt-accept"],
     "Addresses, ports and logs": ["address", LOG_DIR, LOG_FORMAT],
     "Programs that agents fetch": ["artifact-dir"],
-    "One-time manual tasks": ["uninstall"],
 }  # fmt: skip
 """Each name also stands for the settings that are declared after it."""
 FLAGS = (*f.arrange(f.flags_of(SchedulerConfig), _GROUPS), *GLOG, *LEGACY_DRIVER_FLAGS)

@@ -149,15 +149,15 @@ groups:
           action: "`etcd-mesos-ctl status` says why.
             Runbook: `etcd-mesos-ctl explain EtcdBackupDoesNotRestore`"
           runbook_url: docs/guide/runbooks.md#etcdbackupdoesnotrestore
-      - alert: EtcdProtectionWeakened
-        expr: max by (job) (etcd_mesos_findings{name="protection"}) > 0
+      - alert: EtcdBackupTargetChanged
+        expr: max by (job) (etcd_mesos_findings{name="backup_target"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.job }}: the active scheduler's settings weaken the backups, their encryption or the reseed policy"
-          action: "set the flags that `etcd-mesos-ctl status` names, or run `etcd-mesos-ctl acknowledge protection`.
-            Runbook: `etcd-mesos-ctl explain EtcdProtectionWeakened`"
-          runbook_url: docs/guide/runbooks.md#etcdprotectionweakened
+          summary: "{{ $labels.job }}: the active scheduler has another backup target than the cluster, or none"
+          action: "restart it with the flags that `etcd-mesos-ctl status` names, or run `etcd-mesos-ctl acknowledge backup_target`.
+            Runbook: `etcd-mesos-ctl explain EtcdBackupTargetChanged`"
+          runbook_url: docs/guide/runbooks.md#etcdbackuptargetchanged
 
       # Tickets.
       - alert: EtcdNoStandby

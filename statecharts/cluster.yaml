@@ -101,11 +101,12 @@ events:
   defrag_asked: The operator asks to defragment etcd to free space.
   declare_dead_asked: The operator declares that members which Mesos cannot reach are dead.
   release_asked: The operator asks to delete the data of former members.
-  acknowledge_asked: The operator acknowledges a possible loss of writes, or weaker protections.
-  apply_config_asked: The operator stores settings in the record, which outrank the schedulers' own.
+  acknowledge_asked: The operator acknowledges a possible loss of writes, or another backup target.
+  apply_config_asked: The operator replaces the settings.
   set_config_asked: The operator changes some of the settings.
-  unset_config_asked: The operator returns some of the settings to the scheduler's own.
-  reset_config_asked: The operator removes the applied settings.
+  unset_config_asked: The operator returns some of the settings to their defaults.
+  reset_config_asked: The operator stores the active scheduler's own settings.
+  rebuild_asked: The operator asks to rebuild a lost, damaged or outdated record.
   forget_asked: The operator asks to set the record aside, because Mesos has removed the framework.
 
 transitions:
@@ -165,11 +166,11 @@ transitions:
 
   # Operator requests, and the phases that accept them.
   - {trigger: uninstall_asked, source: '*', before: handle_uninstall, why: a cluster can be uninstalled at any time}
+  - {trigger: rebuild_asked, source: '*', before: handle_rebuild, why: the record can be wrong in any phase}
   - {trigger: forget_asked, source: '*', before: handle_forget, why: Mesos can remove the framework in any phase}
   - {trigger: declare_dead_asked, source: '*', before: handle_declare_dead, why: unreachable members can block any phase}
   - {trigger: acknowledge_asked, source: '*', before: handle_acknowledge, why: it changes no member}
-  - {trigger: [apply_config_asked, set_config_asked, unset_config_asked], source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_apply_config, why: a setting may be what keeps the cluster down}
-  - {trigger: reset_config_asked, source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_reset_config, why: a setting may be what keeps the cluster down}
+  - {trigger: [apply_config_asked, set_config_asked, unset_config_asked, reset_config_asked], source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_config, why: a setting may be what keeps the cluster down}
   - {trigger: release_asked, source: '*', before: handle_release, why: a restore or a new member may need the resources that the data occupies}
   - {trigger: cancel_restore_asked, source: '*', before: handle_cancel_restore, why: the lost members may have returned with their data}
   - {trigger: pause_asked, source: [recovering, healthy, degraded, reconfiguring, reseeding, restoring, paused, lost], before: handle_pause, why: the operation in progress finishes first}
@@ -188,6 +189,7 @@ transitions:
   - {trigger: defrag_asked, source: [healthy, degraded, reconfiguring], before: handle_defrag, why: "members are defragmented one at a time, because each stops responding until it is done"}
   - {trigger: reseed_asked, source: [healthy, degraded, reconfiguring, reseeding], before: handle_reseed, why: a surviving member may still have the data after quorum is lost}
   - {trigger: restore_asked, source: [bootstrapping, lost], before: handle_restore, why: no running member could have newer data than the backup}
+  - {trigger: restore_asked, source: recovering, conditions: rebuild_lacks_data, before: handle_restore, why: a backup is the newest copy that is left}
   - {trigger: restore_asked, source: [degraded, reconfiguring], conditions: backup_may_replace_members, before: handle_restore, why: "the members are stopped once the backup has been read, and their data is kept"}
   - {trigger: restore_asked, source: [healthy, degraded, reconfiguring], conditions: rollback_requested, before: handle_rollback, why: the scheduler takes an undo backup first}
 
@@ -398,6 +400,7 @@ reconcile:
       # plan_closing waits for the change log's closing mark, so here it follows plan_change_log.
       - plan_change_log
       - plan_closing
+      - plan_last_backup
       - plan_backups
       - plan_checks
       - plan_log_listing
@@ -443,7 +446,7 @@ reconcile:
       - plan_offers
 
   - source: uninstalling
-    why: "kill the tasks, remove the framework, and delete the record"
+    why: "kill the tasks, destroy the volumes, and remove the framework"
     actions:
       - plan_connections
       - plan_uninstall

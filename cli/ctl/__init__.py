@@ -146,11 +146,10 @@ _INVESTIGATE = (
             get_choices=lambda module: (module.LATEST,),
             details="The output is Markdown, for a post-mortem.  With an ID or latest, it shows "
             "one incident and its events.", example="latest"),
-    Command("acknowledge", _OPERATIONS, "accept lost writes, or weaker settings", ("finding?",),
-            get_choices=lambda _: ("data_loss", "protection"),
-            details="FINDING is data_loss (the default) or protection.  Its alert stays until "
-            "you run this.  With protection, the weaker settings take effect, which "
-            "may turn off encryption or delete old backups.", example="-token-file=token"),
+    Command("acknowledge", _OPERATIONS, "accept lost writes, or a new backup target", ("finding?",),
+            get_choices=lambda _: ("data_loss", "backup_target"),
+            details="FINDING is data_loss (the default) or backup_target.  Its alert stays until "
+            "you run this.", example="-token-file=token"),
     Command("events", _STATUS, "show the events of the last month",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
@@ -178,8 +177,8 @@ _MAINTAIN = (
             details="ACTION is show, set NAME=VALUE..., unset NAME..., export, apply FILE or "
             "reset.  set and unset change only the named settings or etcd options.  apply "
             "replaces all settings with those in FILE, which is a scheduler.yaml or an export.  "
-            "Changes need no restart, and outrank the schedulers' own settings until you run "
-            "reset.", example="set backup-keep=7d member-timeout=90s"),
+            "reset replaces them with those that the active scheduler was started with.  Changes "
+            "need no restart.", example="set backup-keep=7d member-timeout=90s"),
     Command("replace", _OPERATIONS, "replace a member with a new one", ("name",),
             (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"), WAIT),
             listed_by="members",
@@ -278,6 +277,16 @@ _MIGRATE = (
             details="MEMBER is NAME=PEER_URL.  The output is the command that starts this "
             "external member.  When it has caught up, one member on Mesos is removed.",
             example="infra1=http://10.0.1.1:2380 -dry-run"),
+    Command("rebuild", _OPERATIONS, "rebuild a lost, damaged or outdated record",
+            flags=(
+                f.Flag("force", f.boolean, False, "rebuild although nothing shows that the record "
+                       "is outdated"),
+                f.Flag("without", f.text, (), "let a waiting rebuild continue without this unread "
+                       "data, whose writes may be lost", repeatable=True, takes="NAME"),
+                DRY_RUN, WAIT, YES,
+            ), details="It archives the old record, reads the members' data, and takes the "
+            "settings from the newest backup.  It also restarts a cluster whose framework Mesos "
+            "has removed.", example="-wait"),
     Command("close", _CLOSING, "stop all writes before a move to another data centre",
             flags=(DRY_RUN, RETRY_FOR),
             details="The command returns when the rest of the change log is stored and marked as "
@@ -326,12 +335,17 @@ _SET_UP = (
     Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
             ("shell",), get_choices=lambda module: module.SHELLS, example="bash", offline=True),
     Command("uninstall", _OPERATIONS, "remove the cluster, with its tasks and volumes", ("name",),
-            (DRY_RUN, WAIT, YES), details="NAME is the name of the cluster.  Its backups are kept.",
+            (
+                f.Flag("without-backup", f.boolean, False, "give up the writes that no backup has"),
+                DRY_RUN, WAIT, YES,
+            ), details="NAME is the name of the cluster.  First, writes are stopped and the last "
+            "ones are backed up.  The backups are kept.",
             example="mycluster -wait"),
     Command("forget", _OPERATIONS, "archive the record after Mesos removed the framework",
             ("name",), (YES,),
-            details="NAME is the name of the cluster.  The next scheduler bootstraps a new "
-            "cluster, unless agents have this one's volumes.", example="mycluster"),
+            details="NAME is the name of the cluster, which may be uninstalled.  The next "
+            "scheduler bootstraps a new cluster, unless agents have this one's volumes.",
+            example="mycluster"),
 )  # fmt: skip
 
 COMMAND_GROUPS = {

@@ -31,8 +31,7 @@ _MISSING_ARGUMENT = {
     "unset": "NAME is missing: config show lists the names",
     "apply": "FILE is missing: name the cluster's scheduler.yaml",
 }
-_COLUMNS = {"SETTING": "name", "SOURCE": "source", "VALUE": "value"}
-_OUTRANKS = "These settings will outrank the files and flags of all schedulers."
+_COLUMNS = {"SETTING": "name", "VALUE": "value"}
 
 
 def config(client: Client, values: Values, output: Output) -> None:
@@ -57,8 +56,7 @@ def config(client: Client, values: Values, output: Output) -> None:
             preview = partial(client.dry_run.apply_config, settings)
             change(preview, partial(client.apply_config, settings), file=file)
     else:
-        effect = "Each scheduler will use the settings that it was started with."
-        change(client.dry_run.reset_config, client.reset_config, effect=effect)
+        change(client.dry_run.reset_config, client.reset_config)
 
 
 def _check_usage(action: str, arguments: Sequence[str]) -> None:
@@ -75,12 +73,12 @@ def _check_usage(action: str, arguments: Sequence[str]) -> None:
 def _show(client: Client, output: Output) -> None:
     body = client.get("config")
     rows = [
-        {**row, "value": f"{row['value']}  (overrides {row['overrides']})"}
+        {**row, "value": f"{row['value']}  (the scheduler's flag has {row['overrides']})"}
         if row["overrides"]
         else row
         for row in body["settings"]
     ]
-    origin = "applied settings" if body["applied"] else "the settings of its active scheduler"
+    origin = "these settings" if body["applied"] else "not started, and has its scheduler's flags"
     lines = [
         Line(f"cluster {body['cluster_name']} has {origin}"),
         *(Line(text, no_wrap=True) for text in table(rows, _COLUMNS).splitlines()),
@@ -157,7 +155,6 @@ def _change(
     dry_run: Callable[[], DryRun],
     request: Callable[..., SettingsChange],
     *,
-    effect: str = _OUTRANKS,
     file: FlagValues | None = None,
 ) -> None:
     """Show the difference and ask, if that is wanted, and then make only that difference."""
@@ -171,7 +168,7 @@ def _change(
             preview = dry_run()
             if preview.refused:
                 raise Refused(preview.refused)
-            confirm(client, effect, _lines(preview, file))
+            confirm(client, "This changes its settings.", _lines(preview, file))
             change = request(version=preview.version)
         else:
             change = request()

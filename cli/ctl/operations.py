@@ -55,8 +55,19 @@ def uninstall(client: Client, values: Values, output: Output) -> None:
     name = values["name"]
     backup = _describe_newest_backup(client.get("status"))
     loss = f"This removes the cluster, and its members' data is lost; {backup}."
-    if should_proceed(client, values, output, lambda: client.dry_run.uninstall(name), loss):
-        show_operation(client.uninstall(name), output, wait=values["wait"])
+    options = {"without_backup": values["without_backup"]}
+    if should_proceed(
+        client, values, output, lambda: client.dry_run.uninstall(name, **options), loss
+    ):
+        show_operation(client.uninstall(name, **options), output, wait=values["wait"])
+
+
+def rebuild(client: Client, values: Values, output: Output) -> None:
+    """Rebuild the record, or show which data that would use."""
+    options = {"force": values["force"], "without": values["without"]}
+    effect = "This replaces the record."
+    if should_proceed(client, values, output, lambda: client.dry_run.rebuild(**options), effect):
+        show_operation(client.rebuild(**options), output, wait=values["wait"])
 
 
 def _describe_newest_backup(status: Document) -> str:
@@ -73,7 +84,7 @@ def forget(client: Client, values: Values, output: Output) -> None:
         client.connection.require_token()
         loss = (
             f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
-            "a new cluster.  To keep the data, restart the scheduler with -rebuild-record instead."
+            "a new cluster.  To keep the data, run etcd-mesos-ctl rebuild instead."
         )
         confirm(client, loss, [_describe_newest_backup(client.get("status"))])
     show_operation(client.forget(values["name"]), output)

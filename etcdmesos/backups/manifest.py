@@ -204,7 +204,9 @@ class Manifest:
     users: Users | None = None
     """The state of etcd's users just before, as the change log's follower saw it, or None."""
     protections: Mapping[str, Any] = field(default={}, hash=False)
-    """The cluster's protections as JSON; empty in manifests of earlier versions."""
+    """What earlier versions stored in place of `settings`."""
+    settings: Mapping[str, Any] = field(default={}, hash=False)
+    """The cluster's settings as JSON, which outlast a loss of the record here."""
     origin_flags: tuple[str, ...] = ()
     """Each -restore-from or -adopt that this cluster, or one that it continues, was run with."""
 

@@ -97,22 +97,6 @@ class Retention:
         intervals_between_backups = (self.keep.count or 1) - 1
         return max(self.keep.seconds or 0, intervals_between_backups * self.interval)
 
-    def keeps_as_much_as(self, other: Retention) -> bool:
-        """Return whether this policy keeps at least the period and the backups that `other` does.
-
-        Backups are compared for each tier: hourly, daily, weekly and monthly.
-        """
-        if self.restorable_seconds < other.restorable_seconds:
-            return False
-        for tier, tier_seconds in _MAX_TIER_SECONDS.items():
-            promised = getattr(other.keep, tier) or 0
-            kept_by_tier = getattr(self.keep, tier) or 0
-            # A period of 7 days, for example, keeps as much as `daily=7`.
-            kept_by_period = self.restorable_seconds // tier_seconds
-            if max(kept_by_tier, kept_by_period) < promised:
-                return False
-        return True
-
 
 def _parse_rule(text: str) -> tuple[str, float]:
     """Parse one rule into the name of a field of Keep and its value.  Raises ValueError."""

@@ -1,6 +1,7 @@
 """`Client` reads a cluster's status, and requests operations from its scheduler."""
 
 import math
+from collections.abc import Iterable
 from contextlib import ExitStack, closing
 from functools import partial
 from typing import Any, Literal, Self
@@ -209,7 +210,7 @@ class Client:
         return self._start("release", {"members": members})
 
     def acknowledge(self, finding: str = "") -> Operation:
-        """Clear a warning in the status: `data_loss`, which is the default, or `protection`."""
+        """Clear a warning in the status: `data_loss`, which is the default, or `backup_target`."""
         return self._start("acknowledge", {"finding": finding} if finding else {})
 
     # Migration and removal
@@ -247,12 +248,17 @@ class Client:
         wait = partial(closure.await_reopened, self.connection, accepted.request_id, retry_for)
         return Operation(accepted.message, wait)
 
-    def uninstall(self, cluster_name: str) -> Operation:
-        """Stop all members and remove the framework.  The cluster's name is a safeguard."""
-        steps = outcomes.steps_during("uninstalling")
+    def uninstall(self, cluster_name: str, *, without_backup: bool = False) -> Operation:
+        """Back up the last writes, and remove the cluster.  Its name is a safeguard."""
+        fields = {"cluster": cluster_name} | ({"without_backup": True} if without_backup else {})
         return self._start(
-            "uninstall", {"cluster": cluster_name}, outcomes.uninstall_outcome, steps
+            "uninstall", fields, outcomes.uninstall_outcome, outcomes.uninstall_steps
         )
+
+    def rebuild(self, *, force: bool = False, without: Iterable[str] = ()) -> Operation:
+        """Rebuild a lost, damaged or outdated record.  `without` gives up unread members' data."""
+        fields = {"force": force, "without": list(without)}
+        return self._start("rebuild", fields, outcomes.rebuild_outcome, outcomes.rebuild_steps)
 
     def forget(self, cluster_name: str) -> Operation:
         """Archive the scheduler's saved state of a cluster whose framework Mesos has removed."""

@@ -1,5 +1,7 @@
 """Asks the scheduler what an operation would do."""
 
+from collections.abc import Iterable
+
 from attrs import frozen
 
 from etcdmesos.client.connection import Connection
@@ -101,9 +103,14 @@ class DryRuns:
         """Describe how writes would be allowed again after `close_cluster`."""
         return self._get("reopen", force=force)
 
-    def uninstall(self, cluster_name: str) -> DryRun:
+    def uninstall(self, cluster_name: str, *, without_backup: bool = False) -> DryRun:
         """Describe what uninstalling the cluster would delete."""
-        return self._get("uninstall", cluster=cluster_name)
+        return self._get("uninstall", cluster=cluster_name, without_backup=without_backup)
+
+    def rebuild(self, *, force: bool = False, without: Iterable[str] = ()) -> DryRun:
+        """Describe the data that a rebuild of the record would read.  This needs the token."""
+        fields = {"force": force, "without": list(without)}
+        return DryRun(self._connection.dry_run("rebuild", fields, with_token=True))
 
     def _get(self, operation: str, **fields: object) -> DryRun:
         return DryRun(self._connection.dry_run(operation, fields))

@@ -102,11 +102,10 @@ def await_outcome(
             state = str(error)
         else:
             state = status["why"]
+            _report_new_steps(connection, steps(status), reported)
             # A recovering scheduler does not know the cluster's state yet.
-            if status["phase"] != "recovering":
-                _report_new_steps(connection, steps(status), reported)
-                if (result := outcome(status)) is not None:
-                    return result
+            if status["phase"] != "recovering" and (result := outcome(status)) is not None:
+                return result
         if time.monotonic() >= deadline:
             raise timeout_error(state)
         time.sleep(ORDER_POLL_SECONDS)

@@ -343,6 +343,23 @@ def uninstall_outcome(status: Document) -> str | None:
     return str(status["why"]) if status["reasons"][0]["reason"] == "uninstalled" else None
 
 
+def uninstall_steps(status: Document) -> list[str]:
+    """Describe the last backup, and then the removal."""
+    backup = [r["text"] for r in status["reasons"] if r["reason"] == "saving_last_writes"]
+    return backup or steps_during("uninstalling")(status)
+
+
+def rebuild_outcome(status: Document) -> str | None:
+    """Return the scheduler's message once the cluster serves, or None until then."""
+    return str(status["why"]) if status["serving"] else None
+
+
+def rebuild_steps(status: Document) -> list[str]:
+    """Return what keeps the cluster from serving, except for texts that count down."""
+    waits = () if status["serving"] else status["reasons"]
+    return [reason["text"] for reason in waits if "left" not in reason["about"]]
+
+
 def _text_of(result: Result | None) -> str | None:
     """Return the text of a success, or None without a result.  Raises OperationFailed."""
     if result is not None and result.failed:

@@ -20,7 +20,6 @@ from etcdmesos.cluster.queries.new_cluster import (
     registration_blocker,
 )
 from etcdmesos.cluster.queries.own_data import exited_with_data, members_expected_back
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety.origin import unended_backups
 from etcdmesos.cluster.state import commands as c
@@ -44,15 +43,15 @@ def plan_connections(context: Context) -> Context:
     has_led_before = bool(leadership.epoch)
     if not leadership.held and has_led_before:
         return context  # Leadership is suspended: wait until it is confirmed or lost.
-    removal_in_progress = context.model.under_way(c.Teardown, c.DeleteRecord, c.PutRecordAside)
-    if removal_in_progress or store.unreadable:
+    removal_in_progress = context.model.under_way(c.Teardown, c.PutRecordAside)
+    if removal_in_progress:
         return context
-    if store.rebuilding and not is_half_rebuilt(context.model.record):
-        return context  # The rebuild has no record yet, so there is no framework to subscribe as.
     if not context.model.may_change_record:
         if context.now < store.next_load_at:
             return context.wake_by(store.next_load_at)
         return context.ask(c.LoadRecord())
+    if context.model.rebuilding and not is_half_rebuilt(context.model.record):
+        return context  # The rebuild has yet to find the framework to subscribe as.
     if mesos.framework_removed or context.model.framework_uninstalled:
         return context
     if mesos.subscribed:
@@ -91,10 +90,7 @@ def _acknowledge_updates(context: Context) -> Context:
 
 def _save_role(context: Context, role: str) -> Context:
     """Save the role that the master has for the framework, or "" if that is unknown."""
-    saved = context.model.record.extensions
-    # A record without a role stands for the default role.
-    extensions = without(saved, "role") if role == "*" else {**saved, "role": role}
-    return context if extensions == saved else context.update_record(extensions=extensions)
+    return context if role == context.model.record.role else context.update_record(role=role)
 
 
 def _plan_subscription(context: Context) -> Context:
@@ -108,7 +104,7 @@ def _plan_subscription(context: Context) -> Context:
     if blocker is None:
         record = model.record
         # Masters before 1.8.1 may abort if one call adds a role and suppresses it (MESOS-9870).
-        same_role = record.extensions.get("role", "*") == model.settings.role
+        same_role = record.role == model.settings.role
         if record.framework_id and not same_role:
             # The master may accept the new role even if this scheduler never sees its response.
             context = _save_role(context, "")
@@ -145,7 +141,7 @@ def poll_master_state(context: Context, *, needed: bool = False) -> Context:
     state_is_incomplete = mesos.master_state is None or mesos.master_state.outstanding_agents > 0
     urgent = (
         needed
-        or context.model.store.rebuilding
+        or context.model.rebuilding
         or (context.model.record.uninstalling and mesos.master_state is None)
         or (blocker is not None and state_is_incomplete)
         or _may_have_been_replaced(context.model)
@@ -276,7 +272,7 @@ def _reconcile_unreachable_tasks(context: Context) -> Context:
     mesos = context.model.mesos
     model = context.model
     unreachable = [task_id for task_id, view in model.task_views.items() if view.unreachable]
-    if model.quorum_watch is not None and effective_protections(model).proven_reseed:
+    if model.quorum_watch is not None and model.settings.needs_proof:
         expected = members_expected_back(model, context.now)
         overdue = (member for member in model.record.members if member not in expected)
         unreachable += [m.tasks[-1].id for m in overdue if exited_with_data(model, m)]

@@ -279,6 +279,11 @@ def backup_may_replace_members(context: Context) -> bool:
     return only_doubtful_data_is_left(context.model, context.now)
 
 
+def rebuild_lacks_data(context: Context) -> bool:
+    """Return whether a rebuild has found no data that is better than a backup."""
+    return rebuild.has_no_data_to_rebuild_from(context.model, context.now)
+
+
 def rollback_requested(context: Context) -> bool:
     """Return whether the event requests a restore over a running cluster (-over-living)."""
     return isinstance(context.event, events.RestoreAsked) and context.event.over_living

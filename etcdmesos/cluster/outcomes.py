@@ -25,7 +25,6 @@ from etcdmesos.cluster.membership.leader_transfer import handle_leader_transfer_
 from etcdmesos.cluster.membership.sandbox_check import handle_sandbox_not_listed
 from etcdmesos.cluster.migration.adoption import handle_external_cluster_not_found
 from etcdmesos.cluster.observe.mesos import mark_framework_removed, schedule_resubscribe
-from etcdmesos.cluster.observe.store import uninstalled_message
 from etcdmesos.cluster.observe.tasks import (
     confirm_death_if_silent,
     defer_acknowledgement,
@@ -128,7 +127,7 @@ def _handle_master_state_failure(context: Context, command: c.Command) -> Contex
         return context  # An earlier subscription sent this request.  The current one sends its own.
     # A new framework reads the state before it subscribes, so this counts as a failed subscription.
     unregistered = not (context.model.mesos.subscribed or context.model.record.framework_id)
-    if unregistered and not context.model.store.rebuilding:
+    if unregistered and not context.model.rebuilding:
         return schedule_resubscribe(context, _error_message(context))
     mesos = context.model.mesos
     retry_at = context.now + mesos.read_state_wait
@@ -329,15 +328,8 @@ def _handle_teardown_result(context: Context, _command: c.Command) -> Context:
     return context
 
 
-def _handle_delete_record_result(context: Context, command: c.Command) -> Context:
-    """Exit if the record was deleted, which completes the uninstall.  Otherwise reload it."""
-    if isinstance(context.event, e.CommandDone):
-        return context.emit(c.Exit(status=0, reason=uninstalled_message(context.model)))
-    return _handle_record_removal_failure(context, command)
-
-
 def _handle_record_removal_failure(context: Context, _command: c.Command) -> Context:
-    """Reload the record after a delay, because an attempt to archive or delete it has failed."""
+    """Reload the record after a delay, because an attempt to archive it has failed."""
     retry_at = context.now + _RELOAD_SECONDS
     return _set_operator_task_error(context).update(
         store=StoreLink(reason=_error_message(context), next_load_at=retry_at)
@@ -387,7 +379,6 @@ _RESULT_HANDLERS: dict[type[c.Command], Callable[[Context, c.Command], Context]]
     c.Revive: _handle_revive_result,
     c.Subscribe: _handle_subscribe_result,
     c.Teardown: _handle_teardown_result,
-    c.DeleteRecord: _handle_delete_record_result,
     c.PutRecordAside: _handle_record_removal_failure,
     **dict.fromkeys(
         (c.ReadCatalogue, c.PrepareUpload, c.VerifyBackup, c.AbandonBackup, c.DeleteBackup),

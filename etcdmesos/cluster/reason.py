@@ -39,8 +39,8 @@ class Code(enum.Enum):
     )
     FRAMEWORK_REMOVED = (
         "Mesos has removed framework {framework} of cluster {cluster} and killed all its tasks: to "
-        "restart the members with their data, restart the scheduler with -rebuild-record; to "
-        "delete the data and free the agents, run etcd-mesos-ctl uninstall {cluster}"
+        "restart the members with their data, run etcd-mesos-ctl rebuild; to delete the data and "
+        "free the agents, run etcd-mesos-ctl uninstall {cluster} -without-backup"
     )
     FRAMEWORKS_HIDDEN = (
         "the Mesos master hides all frameworks from this scheduler, even its own ({framework}), so "
@@ -48,10 +48,9 @@ class Code(enum.Enum):
         "view_frameworks ACL"
     )
     FRAMEWORK_NAME_TAKEN = (
-        "framework {framework} has the same name and running tasks[ ({tasks})]: start the "
-        "scheduler with that cluster's record (or -rebuild-record if it is lost), or tear that "
-        "framework down[; before a rebuild, stop the schedulers and delete this record, which is "
-        "from framework {earlier}]"
+        "framework {framework} has the same name and running tasks[ ({tasks})]: if that cluster's "
+        "record is lost, run etcd-mesos-ctl rebuild; otherwise start the scheduler with that "
+        "record, or tear that framework down"
     )
     FLAG_IGNORED = "{flag} has no effect on this cluster: {said}"
     PRINCIPAL_REFUSED = (
@@ -64,20 +63,20 @@ class Code(enum.Enum):
     )
     RECORD_OUTDATED = (
         "the record is older than the cluster (it does not list {tasks}), so the scheduler makes "
-        "no changes: restore the newest record, or start the scheduler with -rebuild-record"
+        "no changes: run etcd-mesos-ctl rebuild, unless you have the newest record"
     )
 
     # An earlier cluster
     CLUSTER_EXISTED = (
         "not starting an empty cluster, because cluster {cluster} existed before and agents may "
-        "have its data: restore its record, or start the scheduler with -rebuild-record or "
-        "-restore-from[; to start empty, first delete this record with -uninstall={uninstall}]"
-        "[; to give that data up, restart the schedulers with -start-empty={origins}]"
+        "have its data: run etcd-mesos-ctl rebuild[; to start empty, run etcd-mesos-ctl uninstall "
+        "{uninstall}, and then forget {uninstall}][; to give that data up, restart the schedulers "
+        "with -start-empty={origins}]"
     )
     ORIGIN_FLAG_MISSING = (
         "not starting an empty cluster, because an earlier scheduler was started with {flag}: set "
-        "{flag} on this scheduler too; to start empty, first delete the record with "
-        "-uninstall={cluster}"
+        "{flag} on this scheduler too; to start empty, run etcd-mesos-ctl uninstall {cluster}, and "
+        "then forget {cluster}"
     )
     EARLIER_CLUSTER_HAS_BACKUPS = (
         "not starting an empty cluster, because an earlier cluster of this name has backups and "
@@ -248,30 +247,28 @@ class Code(enum.Enum):
         "[, and list the others in -start-empty (their IDs, in the same order: {origins})]"
     )
     NO_TASKS_TO_REBUILD_FROM = (
-        "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, "
-        "and no sandbox or volume with its data; to restore a backup, replace -rebuild-record "
-        "with -restore-from=latest; to start empty, replace it once with -uninstall={cluster}"
+        "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, and "
+        "no sandbox or volume with its data; to use a backup, run etcd-mesos-ctl restore; to start "
+        "empty, run etcd-mesos-ctl uninstall {cluster}, and then forget {cluster}"
     )
     READING_COPIES = (
-        "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest"
-        "[: if no data can return, replace -rebuild-record with -restore-from={source}]"
-        "[: no backup is known, so look for the data on the agents' disks; if no data can return, "
-        "replace -rebuild-record once with -uninstall={cluster}, and then start empty]"
+        "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest[: if "
+        "no data can return, run etcd-mesos-ctl restore {source}][: no backup is known, so look "
+        "for the data on the agents' disks; if no data can return, run etcd-mesos-ctl uninstall "
+        "{cluster}, and then forget {cluster}]"
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "
-        "continue without it with -reseed-policy=timeout and "
-        "etcd-mesos-ctl acknowledge protection"
+        "continue without it with etcd-mesos-ctl rebuild {flags}"
     )
     COPIES_OUTDATED = (
         "backup {backup} is from a later cluster than the data on the reachable agents: start the "
-        "missing agents, or replace -rebuild-record with -restore-from=latest"
+        "missing agents, or run etcd-mesos-ctl restore"
     )
     EARLIER_CLUSTER_HAS_VOLUMES = (
         "not starting a new cluster, because agents have this cluster's volumes from framework "
-        "{frameworks}: to use their data, restart the scheduler with -rebuild-record and without "
-        "-restore-from or -adopt; to delete it, run etcd-mesos-ctl uninstall; to start a cluster "
-        "beside it, add -start-empty={origins}"
+        "{frameworks}: to use their data, run etcd-mesos-ctl rebuild; to delete it, run "
+        "etcd-mesos-ctl uninstall; to start a cluster beside it, add -start-empty={origins}"
     )
     VOLUME_OWNER_UNKNOWN = (
         "cannot tell whether the volumes of framework {frameworks} are this cluster's: to use "
@@ -281,22 +278,19 @@ class Code(enum.Enum):
     DATA_HIDDEN = (
         "cannot tell whether agents have this cluster's data, because the Mesos master hides "
         "reservations or tasks: allow the scheduler's principal {acls} in the master's ACLs[; if "
-        "it has that permission, replace -rebuild-record with -restore-from=latest, or once with "
-        "-uninstall={cluster}][; if the cluster never had volumes, you can {instead}]"
+        "it has that permission, run etcd-mesos-ctl restore, or uninstall {cluster}][; if the "
+        "cluster never had volumes, you can {instead}]"
     )
     RECORD_REBUILT = (
-        "rebuilt the record with a cluster size of {size}; any applied settings were lost, and "
-        "this scheduler's own are in effect: if you had applied settings, run etcd-mesos-ctl "
-        "config apply with the file from config export"
+        "rebuilt the record with a cluster size of {size}; no backup had the cluster's settings, "
+        "so check them with etcd-mesos-ctl config show"
     )
     RECORD_REBUILT_WITH_SETTINGS = (
-        "rebuilt the record with a cluster size of {size}; the applied settings come from the "
-        "record that was replaced, and may be outdated: run etcd-mesos-ctl config apply with the "
-        "latest file from config export"
+        "rebuilt the record with a cluster size of {size}, and the cluster's settings"
     )
     MEMBERS_SHARE_AGENT = (
-        "two members run on one agent: set -single-instance-per-slave=false"
-        "[, and restart the scheduler, keeping {flag}]"
+        "two members run on one agent: run etcd-mesos-ctl config set "
+        "single-instance-per-slave=false"
     )
     SAVING_RECORD = "about to save the record"
 
@@ -402,8 +396,8 @@ class Code(enum.Enum):
     )
     START_OUTSIDER = "waiting for you to start {member}: etcd-mesos-ctl status shows the command"
     MOVED_OUT = (
-        "the cluster has moved out; to start a new cluster, first stop all schedulers and delete "
-        "the record with -uninstall={cluster}"
+        "the cluster has moved out; to start a new cluster with this configuration, run "
+        "etcd-mesos-ctl forget {cluster}"
     )
 
     # Cluster health
@@ -474,7 +468,7 @@ class Code(enum.Enum):
     )
     MEMORY_RAISED = (
         "{member} was killed for exceeding its memory limit, and was restarted with {raised} MiB "
-        "instead of {limit} MiB: raise -sandbox-mem-limit"
+        "instead of {limit} MiB: raise sandbox-mem-limit with etcd-mesos-ctl config set"
     )
     MEMBER_NOT_PROBED = "{member} has not been probed recently"
     SEED_STARTING = "{member} is starting as the seed member of a new cluster"
@@ -631,29 +625,30 @@ class Code(enum.Enum):
         "start the scheduler with etcd {ran}, then start a rollout"
     )
 
-    # Backups and protections
+    # Backups
     BACKUP_FAILED = "{failures:the last backup|the last # backups} failed: {said}"
     BACKUP_CHECK_FAILED = "the newest backup failed its check: {said}"
     BACKUPS_NOT_CHECKED = "the backups cannot be checked: {said}"
     DRILL_FAILED = "backup {backup} {said}[; the last one that passed a drill is {passed}]"
     DRILL_NOT_RUN = (
         "backups are not tested, because the restore drill cannot be run ({said}): fix the cause, "
-        "or set -backup-drill-interval=0"
+        "or run etcd-mesos-ctl config set backup-drill-interval=0"
     )
     LOG_BEHIND = "writes since {since} may not be in the change log[: {said}]"
     OLD_BACKUPS_KEPT = "old backups cannot be deleted: {said}"
-    PROTECTION_WEAKENED = (
-        "the settings protect the data less than before: set {flags}, or "
-        "accept them with etcd-mesos-ctl acknowledge protection"
+    BACKUP_TARGET_CHANGED = (
+        "this scheduler has another backup target than the cluster, and deletes no backups: "
+        "restart it with {flags}, or confirm the move with etcd-mesos-ctl acknowledge "
+        "backup_target"
     )
     BACKUPS_STOPPED = (
         "backups have stopped, because this scheduler has no backup target: restart it with "
-        "{flags}, or accept that with etcd-mesos-ctl acknowledge protection"
+        "{flags}, or accept that with etcd-mesos-ctl acknowledge backup_target"
     )
     BACKUPS_NOT_CONFIGURED = (
         "waiting because the cluster's backups may have newer data, which this scheduler cannot "
-        "read: set {flags}, or run etcd-mesos-ctl acknowledge protection to continue "
-        "without them"
+        "read: restart it with {flags}, or run etcd-mesos-ctl acknowledge backup_target to "
+        "continue without them"
     )
 
     # Replacements and rollouts
@@ -684,14 +679,9 @@ class Code(enum.Enum):
         "to let them connect, start the schedulers with the CA and -tls-optional"
     )
     MEMBER_MISPLACED = "{member} violates {said}: run etcd-mesos-ctl replace {member}"
-    SIZE_DIFFERS = (
-        "-cluster-size={given} is not in effect: to keep the size, put cluster-size: {size} in the "
-        "schedulers' files and restart them; to change it, run etcd-mesos-ctl resize {given}"
-        "[, or {said}]"
-    )
-    SAFER_VALUE_OVERRIDDEN = (
-        "the applied settings override safer ones of this scheduler: run etcd-mesos-ctl config set "
-        "{flags}, or update the schedulers' files and restart them"
+    SETTINGS_DIFFER = (
+        "some of this scheduler's flags are not in effect, because the record has other values: "
+        "remove them and restart it, or use them with etcd-mesos-ctl config set {flags}"
     )
     UP_TO_DATE = "no member differs from the current flags"
     ROLLOUT_PAUSED = "the rollout is paused: run etcd-mesos-ctl rollout resume to continue"
@@ -909,7 +899,7 @@ class Code(enum.Enum):
     DISKS_MAY_BE_NEWER = (
         "the agents' disks[ on {hosts}] may have newer data than any backup: before a restore or "
         "an empty start, look for data/etcd-N in their sandboxes and volumes, and copy it[; to "
-        "search for it again, restart the scheduler with {flag} and without -restore-from]"
+        "search for it again, run etcd-mesos-ctl {command}]"
     )
     DATA_DAMAGED = "the data of {members} is damaged, so etcd cannot start"
     DATA_GONE = "the data of {members} was not found"
@@ -964,10 +954,14 @@ class Code(enum.Enum):
         "will be destroyed"
     )
     REMOVING_FRAMEWORK = "uninstalling the cluster: waiting for Mesos to remove the framework"
-    DELETING_RECORD = "uninstalling the cluster: deleting its record"
+    SAVING_LAST_WRITES = (
+        "uninstalling the cluster: stopping writes, and backing up the last ones[ ({said}: to "
+        "cancel, run etcd-mesos-ctl reopen; to give them up, run uninstall {cluster} "
+        "-without-backup)]"
+    )
     UNINSTALLED = (
-        "cluster {cluster} is uninstalled; to start a new cluster, first stop all its schedulers "
-        "and delete the record with -uninstall={cluster}"
+        "cluster {cluster} is uninstalled; to start a new cluster with this configuration, run "
+        "etcd-mesos-ctl forget {cluster}"
     )
     MEMBERS_NOT_STOPPED = (
         "{members} may still be running, out of Mesos' control: stop their executors and etcd on "

@@ -36,15 +36,14 @@ def in_effect(own: SchedulerConfig, model: Model) -> SchedulerConfig:
 
 
 def with_new_file(
-    own: SchedulerConfig, from_file: Collection[str], values: Mapping[str, Any]
+    own: SchedulerConfig, applied: ClusterConfig | None, values: Mapping[str, Any]
 ) -> SchedulerConfig:
-    """Return `own` with `values` in place of the cluster's flags from its file.
+    """Return `own` with `values`, and the defaults of all other settings of the cluster.
 
-    So a line that was deleted from the file returns to its default.  A flag on the command line
-    stays unless `values` has it, except for the size, which may have been changed since.
+    The size and the backups' public keys have no default, so they stay unless `values` has them.
     """
-    defaults = {flag.key: flag.default for name, flag in CLUSTER_FLAGS.items() if name in from_file}
-    return _edited(own, None, defaults | _fields(values))
+    defaults = ClusterConfig(backup_public_key=(applied or own).backup_public_key)
+    return _edited(own, defaults, _fields(values))
 
 
 def with_values(
@@ -65,7 +64,7 @@ def with_values(
 def without_values(
     own: SchedulerConfig, applied: ClusterConfig | None, names: Iterable[str]
 ) -> SchedulerConfig:
-    """Return the settings in effect, with the values of `own` for `names`.
+    """Return the settings in effect, with the defaults for `names`.
 
     The name `etcd-option=NAME` removes that option.
     """
@@ -74,8 +73,7 @@ def without_values(
         if name.startswith(f"{ETCD_OPTION}="):
             removed_options.add(option_name(name.partition("=")[2]))
         else:
-            key = _flag(name).key
-            changes[key] = getattr(own, key)
+            changes[_flag(name).key] = _flag(name).default
     options = changes.get("etcd_option", (applied or own).etcd_option)
     changes["etcd_option"] = tuple(o for o in options if option_name(o) not in removed_options)
     return _within_limit(_edited(own, applied, changes))

@@ -11,6 +11,7 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.target_url import opener
 from etcdmesos.backups.source import Source, redact_source
+from etcdmesos.cluster.state.cluster_config import public_keys
 from etcdmesos.cluster.state.settings import CUSTOM_TARGET, BackupSettings, RestoreSettings
 from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.target import (
@@ -65,9 +66,7 @@ class BackupSetup:
             )
         return cls(
             open_target=open_target,
-            settings=backup_settings(config, url, public, _proxy_environment(os.environ))
-            if url
-            else None,
+            settings=backup_settings(config, url, _proxy_environment(os.environ)) if url else None,
             restore=restore_settings(config, url),
             public_keys=public,
             # etcd-mesos-ctl shows this advice, so it must say that the flag is the scheduler's.
@@ -92,13 +91,13 @@ class BackupSetup:
 
 def _public_keys(config: SchedulerConfig) -> tuple[str, ...]:
     keys = []
-    for text in (part for value in config.backup_public_key for part in value.split(",")):
+    for text in public_keys(config):
         reject_private_key(PUBLIC_KEY, text, "use the public key, which age-keygen -y FILE prints")
         try:
-            keys.append(age.public_key(text.strip()))
+            keys.append(age.public_key(text))
         except BadUsage as error:
             raise BadUsage(f"-{PUBLIC_KEY}={text:.70}: {error}") from None
-    return tuple(dict.fromkeys(keys))
+    return tuple(keys)
 
 
 def _has_matching_key(private: Sequence[str], public: Sequence[str]) -> bool:
@@ -109,7 +108,6 @@ def _has_matching_key(private: Sequence[str], public: Sequence[str]) -> bool:
 def backup_settings(
     config: SchedulerConfig,
     target: str,
-    public_keys: tuple[str, ...] = (),
     environment: tuple[tuple[str, str], ...] = (),
 ) -> BackupSettings:
     """Return where backups are stored.  `Settings.with_config` adds schedule and retention."""
@@ -118,7 +116,6 @@ def backup_settings(
         tool=f"etcd-mesos {VERSION}",
         **s3_settings(config, "backup"),
         environment=environment,
-        public_keys=public_keys,
     )
 
 

@@ -23,8 +23,7 @@ from etcdmesos.certificates.contents import (
     members_name,
     scheduler_contents,
 )
-from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
 from etcdmesos.config.tls import tls_files
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
@@ -53,8 +52,7 @@ class Certificates:
         if not config.ca_cert_file:
             return cls(external_tls_identity=_external_identity(config, None))
         authority = ca.Authority.read(config.ca_cert_file, config.ca_key_file)
-        if run_mode(config) is RunMode.RUN:
-            _check_member_certificates(config, authority)
+        _check_member_certificates(config, authority)
         tls_identity = ca.self_renewing_identity(
             authority,
             f"scheduler of {config.cluster_name}"[:MAX_NAME_LENGTH],

@@ -8,9 +8,9 @@ from attrs import frozen
 
 from etcdmesos.adapters.processes import etcd_trial, programs
 from etcdmesos.cluster.state.cluster_config import etcd_options
-from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode
+from etcdmesos.cluster.state.settings import AUTO_COMPACTION
 from etcdmesos.config.certificates import Certificates
-from etcdmesos.config.scheduler import SchedulerConfig, run_mode
+from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.scheduler_warnings import warnings_about_etcd
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.loggers import get_logger
@@ -84,7 +84,6 @@ def try_etcd(
         plain_metrics=config.plain_metrics,
     )
     etcd_trial.check_options(etcd, version, options.arguments, member)
-    if run_mode(config) is RunMode.RUN:
-        etcd_trial.check_member(etcd, version, options.arguments, member, certificates.authority)
+    etcd_trial.check_member(etcd, version, options.arguments, member, certificates.authority)
     for warning in (*etcd_trial.warnings(options.arguments), *warnings_about_etcd(version, config)):
         log.warning(warning)

@@ -14,7 +14,6 @@ from etcdmesos.cluster.state.cluster_config import (
     certificate_lifetime_for,
     etcd_options,
 )
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.config import syntax
 from etcdmesos.config.field_types import check_texts
 from etcdmesos.config.master import MasterConfig, zookeeper_url
@@ -74,10 +73,6 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     certificate_domain: str = f.setting(syntax.domain, "",
         "DNS domain of the members, such as etcd-mycluster.mesos; their certificates include it",
         needs="ca-cert-file")
-
-    # Backups
-    backup_public_key: tuple[str, ...] = f.setting(f.text, (),
-        "encrypt new backups with this age public key (age1…)", repeatable=True, needs="backup-url")
 
     # Restoring
     scratch_dir: str = f.setting(f.text, "",
@@ -144,37 +139,16 @@ class SchedulerConfig(TargetConfig, MasterConfig, ClusterConfig):
     etcdctl_bin: str = f.setting(f.text, "", "path to etcdctl", unset="next to etcd, then on PATH")
     etcdutl_bin: str = f.setting(f.text, "", "path to etcdutl", unset="next to etcd, then on PATH")
     executor_bin: str = f.setting(f.text, "", "path to the executor", unset="next to this program")
-
-    # One-time manual tasks
-    uninstall: str = f.setting(f.text, "",
-        "uninstall the named cluster and exit; this stops its tasks, removes its framework and "
-        "deletes its record")
-    forget_cluster: str = f.setting(f.text, "",
-        "archive the record of the named cluster and exit; use this after Mesos has removed the "
-        "cluster's framework")
-    rebuild_record: bool = f.setting(f.boolean, False,
-        "rebuild a lost record from the cluster's tasks, volumes and member list, or restart a "
-        "cluster whose framework Mesos has removed")
     # fmt: on
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()
         _check_addresses(self)
-        _check_manual_task(self)
         _check_combinations(self)
         etcd_options(self)
 
 
 # What follows from several fields
-
-
-def run_mode(config: SchedulerConfig) -> RunMode:
-    """Return whether to run the cluster, or to do a one-time task such as -uninstall."""
-    if config.uninstall:
-        return RunMode.UNINSTALL
-    if config.forget_cluster:
-        return RunMode.FORGET
-    return RunMode.REBUILD if config.rebuild_record else RunMode.RUN
 
 
 def failover_timeout(config: SchedulerConfig, applied: ClusterConfig | None = None) -> float:
@@ -225,18 +199,6 @@ def _is_host(address: str) -> bool:
         return not ipaddress.ip_address(host).is_unspecified
     except ValueError:
         return syntax.DOMAIN.fullmatch(host) is not None
-
-
-def _check_manual_task(config: SchedulerConfig) -> None:
-    """Raise BadUsage if several one-time tasks are requested, or one names another cluster."""
-    for flag, name in (("uninstall", config.uninstall), ("forget-cluster", config.forget_cluster)):
-        if name and name != config.cluster_name:
-            raise BadUsage(
-                f"-{flag}={name}, but -cluster-name={config.cluster_name}: both must name the same "
-                "cluster"
-            )
-    if sum(map(bool, (config.uninstall, config.forget_cluster, config.rebuild_record))) > 1:
-        raise BadUsage("-uninstall, -forget-cluster and -rebuild-record: set only one of them")
 
 
 def _check_combinations(config: SchedulerConfig) -> None:

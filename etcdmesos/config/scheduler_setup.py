@@ -27,7 +27,7 @@ from etcdmesos.config import syntax
 from etcdmesos.config.backups import BackupSetup, OpenTarget
 from etcdmesos.config.certificates import Certificates
 from etcdmesos.config.master import MasterAccess, zookeeper_url
-from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime, run_mode
+from etcdmesos.config.scheduler import SchedulerConfig, certificate_lifetime
 from etcdmesos.errors import BadUsage
 
 FILES_READ_ONCE = ("ca_cert_file", "ca_key_file", "zk_authentication_file")
@@ -117,7 +117,6 @@ def settings_without_files(config: SchedulerConfig) -> Settings:
         adopt=tuple(map(syntax.client_url, config.adopt)),
         adopt_accept=config.adopt_accept,
         start_empty=config.start_empty,
-        run_mode=run_mode(config),
         tls=_tls_settings(config),
         probe_jitter=PROBE_JITTER,
     ).with_config(config)

@@ -29,7 +29,7 @@ def shared_settings(config: SchedulerConfig, settings: Settings) -> dict[str, st
         values["ca_cert_file"] = f"(CA {' '.join(settings.tls.authorities)})"
     if (backups := settings.backups) is not None:
         values["backup_url"], values["backup_keep"] = backups.target, backups.keep
-        values["backup_public_key"] = backups.public_keys
+        values["backup_public_key"] = settings.public_keys
     return {name.replace("_", "-"): _text(value) for name, value in values.items()}
 
 

@@ -14,7 +14,6 @@ from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.observations import MemberView
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.config.backups import BackupSetup
 from etcdmesos.deployment.results import Problem
 from etcdmesos.errors import CertificateRejected
@@ -43,7 +42,7 @@ def compare_with_mesos(model: Model, state: MasterState) -> None:
 def compare_with_backups(model: Model, setup: BackupSetup) -> None:
     """Check that the target has the newest backup that the record knows, and that a key fits it."""
     if missing := describe_missing_backup(model):
-        if not (backup_notes_of(model.record).backups_unknown or has_other_target(model)):
+        if not (model.record.backups_unknown or has_other_target(model)):
             raise Problem(missing, "give this machine the same storage as the other schedulers")
         log.warning(missing)
     if (newest := next(iter(backups(model)), None)) and setup.lacks_key_for(newest.public_keys):

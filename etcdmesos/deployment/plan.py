@@ -29,7 +29,6 @@ _REQUIRED = {
     "backup-url": "an s3://, hdfs://, https:// or file:// URL",
 }
 _LOOPBACK = re.compile(r"(localhost|127[\d.]+|\[::1\]):\d+")
-_ONE_TIME_FLAGS = ("uninstall", "forget-cluster", "rebuild-record", "adopt-dry-run")
 _FILE_NAMES = {
     "admin-token-file": "token",
     "ca-cert-file": "ca.crt",
@@ -60,9 +59,10 @@ def with_defaults(user_flags: FlagTexts) -> FlagTexts:
     for flag, value in _REQUIRED.items():
         if not user_flags.get(flag):
             raise BadUsage(f"-{flag} is missing: set it to {value}")
-    for flag in _ONE_TIME_FLAGS:
-        if flag in user_flags:
-            raise BadUsage(f"-{flag} would apply to every start: pass it to the scheduler instead")
+    if "adopt-dry-run" in user_flags:
+        raise BadUsage(
+            "-adopt-dry-run would apply to every start: pass it to the scheduler instead"
+        )
     if ("ca-cert-file" in user_flags) != ("ca-key-file" in user_flags):
         raise BadUsage("-ca-cert-file and -ca-key-file must be set together")
     defaults = {"admin-tls": "true", **_FILE_NAMES, **volume_defaults(user_flags)}

@@ -28,7 +28,8 @@ from etcdmesos.backups.manifest import Catalogue
 from etcdmesos.backups.timelines import open_timelines
 from etcdmesos.cluster.configuration import after_takeover
 from etcdmesos.cluster.controller import Controller
-from etcdmesos.cluster.observe.store import settings_error
+from etcdmesos.cluster.observe.store import record_to_use, settings_error
+from etcdmesos.cluster.queries.known_backups import other_target_warning
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
     earlier_cluster_blocker,
@@ -37,7 +38,6 @@ from etcdmesos.cluster.queries.new_cluster import (
     name_conflict_blocker,
     unknown_owner_blocker,
 )
-from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.versions import unsafe_etcd_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.cluster_config import etcd_options
@@ -46,8 +46,7 @@ from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.cluster.status.certificates import CA_WARNING_LIFETIMES
 from etcdmesos.cluster.status.configuration import (
-    overridden_flags_warning,
-    overridden_safer_warning,
+    ignored_settings_warning,
 )
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.applied_settings import in_effect
@@ -294,13 +293,15 @@ class _Preflight:
         except StoreForbidden as error:
             raise Problem(str(error), "use the same ZooKeeper user as the path's owner") from None
         except RecordUnreadable as error:
-            remedy = "install the version that wrote it, or use -rebuild-record if it is damaged"
+            remedy = (
+                "install the version that wrote it, or run etcd-mesos-ctl rebuild if it is damaged"
+            )
             raise Problem(str(error), remedy) from None
 
     def _model(self, settings: Settings) -> Model:
         """Return what a scheduler knows after it has read the record and the master's state."""
         model = Controller().start(settings)
-        model = after_takeover(model, self._record or model.record)
+        model = after_takeover(model, record_to_use(self._record, settings))
         return evolve(model, mesos=evolve(model.mesos, master_state=self._state))
 
     def _check_agents(self) -> str:
@@ -356,7 +357,7 @@ class _Preflight:
         # List the backups after the record was read, which may name one that was just taken.
         catalogue = self._catalogue_reader.read(self._now) if self._catalogue_reader else None
         model = evolve(model, backups=evolve(model.backups, catalogue=catalogue))
-        for rule in weaker_protections_warning, overridden_flags_warning, overridden_safer_warning:
+        for rule in other_target_warning, ignored_settings_warning:
             if warning := rule(model):
                 log.warning(warning)
         if self._state.may_hide_volumes:
@@ -367,7 +368,7 @@ class _Preflight:
             cluster_checks.compare_with_mesos(model, self._state)
             cluster_checks.compare_with_backups(model, self._backups)
             return f"{config.cluster_name} exists, and this scheduler would use its record"
-        if config.rebuild_record:
+        if model.record.awaits_rebuild:
             return "this scheduler would rebuild the record"
         if blocker := name_conflict_blocker(model):
             raise Problem(str(blocker))
@@ -413,11 +414,7 @@ class _Preflight:
     def _warn_about_resize(self, new_size: int) -> None:
         """Warn if this scheduler's -cluster-size, which may be outdated, would take effect."""
         if self._record is not None and (size := self._record.target_size) != new_size:
-            warning = (
-                f"this scheduler would resize the cluster from {size} to {new_size} if it started "
-                f"first: to keep the size, set -cluster-size={size}"
-            )
-            log.warning(warning)
+            log.warning("-cluster-size would grow the cluster from %d to %d", size, new_size)
 
     def _warn_about_earlier_backups(self, catalogue: Catalogue) -> None:
         """Warn about backups of an earlier cluster, unless -start-empty names them.

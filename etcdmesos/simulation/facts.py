@@ -737,8 +737,12 @@ class Settled(Fact):
 class Uninstalled(Fact):
     """A scheduler has had time to uninstall the cluster without any faults."""
 
-    record_exists: bool
-    """Whether the record is left, which means that the uninstall has not finished."""
+    has_ended: bool
+    """Whether the record says that the uninstall has finished."""
+    message: str = ""
+    """What the status tells the operator."""
+    lost_keys: frozenset[str] = frozenset()
+    """The keys that the last backup lacks, if the uninstall was to take one."""
     alive: frozenset[str]
     """Tasks that really run, by id."""
     reserved: tuple[str, ...]

@@ -13,8 +13,8 @@ from etcdmesos.cluster.corruption.schedule import MAX_STRETCH
 from etcdmesos.cluster.migration.failures import adoption_retry_blocker
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.members import external_members
+from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.engine.virtual_world import PICK_RANGE, inject_random_faults
 from etcdmesos.simulation.faults import registered
@@ -45,6 +45,7 @@ It allows for a few abandoned bootstraps (180 s each), the pauses between them (
 the wait for missing agents (600 s).
 """
 POLL_SECONDS = 1.0
+LAST_BACKUP_SECONDS = 120.0
 UNINSTALL_TIMEOUT_SECONDS = 600.0
 RESTORE_POINTS_TO_FETCH = 8
 """The number of past points in time that the operator fetches at the end of a run."""
@@ -231,19 +232,29 @@ def _wait_for_agents(world: World) -> None:
 
 def uninstall(world: World) -> None:
     """Uninstall the cluster, and require that nothing is left.  Raises Violation."""
-    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
-    until = world.clock.now + UNINSTALL_TIMEOUT_SECONDS
-    while world.ledger.saved_record is not None and world.clock.now < until:
+    began_at, until = world.clock.now, world.clock.now + UNINSTALL_TIMEOUT_SECONDS
+    _, keys = world.observer.copies.serving_cluster()
+    takes_backup = False
+    while world.clock.now < until:
+        record = world.ledger.saved_record
+        if record is not None and record.uninstalled_by is not None:
+            break
+        if record is not None and record.closure and record.closure.then_uninstall:
+            takes_backup = world.clock.now < began_at + LAST_BACKUP_SECONDS
+        if not (takes_backup or (record is not None and record.uninstalling)):
+            # The second request follows the advice of a refusal, or of a backup that is stuck.
+            name, is_first = world.settings.cluster_name, world.clock.now == began_at
+            world.operator.send(UninstallAsked, cluster=name, without_backup=not is_first)
         # A deactivated agent offers no volumes, so the scheduler could only name them.
         for agent in filter(world.mesos.is_deactivated, world.mesos.agents):
             world.mesos.reactivate_agent(agent)
         world.operator.give_up_lost_agents()
         world.run(POLL_SECONDS)
-    for scheduler in world.schedulers:
-        scheduler.supervised = False  # there is nothing left to uninstall
     world.run(STABLE_SECONDS)
     world.check()
-    world.see(world.observer.state_after_uninstall())
+    last_keys = (key for key, write in world.ledger.acknowledged.items() if write.at >= began_at)
+    promised = frozenset((*(keys or ()), *last_keys) if takes_backup else ())
+    world.see(world.observer.state_after_uninstall(promised))
 
 
 def _is_settled(world: World) -> bool:
@@ -278,7 +289,7 @@ def _is_settled(world: World) -> bool:
     )
     all_updates_delivered = not state.unsaid
     # While a lost record is being rebuilt, it cannot tell which tasks are strays.
-    return (model.store.rebuilding or no_stray_tasks) and all_updates_delivered
+    return (model.rebuilding or no_stray_tasks) and all_updates_delivered
 
 
 def _only_keeps_data(model: Model, task_id: str) -> bool:

@@ -215,12 +215,6 @@ class World(VirtualWorld):
     def restart_schedulers(self, **flags: Any) -> None:
         """Kill all schedulers.  Their supervisors start the next ones with these settings."""
         self.settings = evolve(self.settings, **flags)
-        # Tell the oracles what the new flags permit.
-        self.ledger.settings = evolve(
-            self.ledger.settings, reseed_policy=self.settings.reseed_policy
-        )
-        if flags.get("single_instance_per_agent") is False:
-            self.ledger.settings = evolve(self.ledger.settings, single_instance_per_agent=False)
         if self.settings.restore.source is not None:
             self.ledger.restores.later_restore_sources.add(self.settings.restore.source)
         for scheduler in self.schedulers:

@@ -255,13 +255,6 @@ class EventKeeper:
         if self._thread is not None:
             waiting.join(self._thread, _CLOSE_SECONDS)
 
-    def delete_history(self) -> None:
-        """Delete the stored history.  Call this after `close`, once the cluster is removed."""
-        try:
-            self._store.delete_all()
-        except StoreUnavailable as error:
-            log.warning("the history could not be deleted", extra={"reason": str(error)})
-
     def _run(self, stored: StoredEvents) -> None:
         """Save new events until `close`.  The repeat counts of old events are saved less often."""
         last_error = ""

@@ -20,6 +20,7 @@ from etcdmesos.cluster.requests.configure import dry_run_of_config
 from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
 from etcdmesos.cluster.requests.move import dry_run_of_move_out
+from etcdmesos.cluster.requests.rebuild import dry_run_of_rebuild
 from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
 from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
@@ -49,6 +50,8 @@ class Operation:
     descriptions: Mapping[str, str] = {}
     """The description of each parameter, by the name of its field in `event_type`."""
     dry_run: DryRun | None = None
+    reads_master: bool = False
+    """Whether the dry run reads the master's state again.  That is costly, and needs the token."""
 
     def parameters(self) -> dict[str, Any]:
         """Return the JSON Schema of the operation's parameters."""
@@ -181,20 +184,20 @@ OPERATIONS = (
     _config_operation(
         "unset-config",
         e.UnsetConfigAsked,
-        "Return some of the settings to the active scheduler's own values, or else the defaults",
+        "Return some of the settings to their defaults",
         names="their names, or `etcd-option=NAME` to remove one option",
     ),
     _config_operation(
         "apply-config",
         e.ApplyConfigAsked,
-        "Store the cluster's settings, which then outrank the schedulers' own",
+        "Replace all of the cluster's settings",
         settings="the values by flag name, with times in seconds and sizes in MiB; a dry run takes "
         "them as JSON text",
     ),
     _config_operation(
         "reset-config",
         e.ResetConfigAsked,
-        "Remove the applied settings, and use the schedulers' own again",
+        "Replace the cluster's settings with those that the active scheduler was started with",
     ),
     Operation(
         name="move-leader",
@@ -252,8 +255,8 @@ OPERATIONS = (
         event_type=e.AcknowledgeAsked,
         summary="Accept what a finding reports, and clear it",
         descriptions={
-            "finding": "data_loss: a reseed or restore may have lost writes; protection: use this "
-            "scheduler's weaker settings from now on"
+            "finding": "data_loss: a reseed or restore may have lost writes; backup_target: the "
+            "cluster has this scheduler's backup target from now on"
         },
     ),
     Operation(
@@ -286,9 +289,27 @@ OPERATIONS = (
     Operation(
         name="uninstall",
         event_type=e.UninstallAsked,
-        summary="Stop all members, destroy their volumes, and remove the framework",
-        descriptions={"cluster": "its name, as a safeguard"},
-        dry_run=lambda model, now, params: dry_run_of_uninstall(model, now, params["cluster"]),
+        summary="Back up the last writes, then remove the members, their volumes and the framework",
+        descriptions={
+            "cluster": "its name, as a safeguard",
+            "without_backup": "give up the writes that no backup has",
+        },
+        dry_run=lambda model, now, params: dry_run_of_uninstall(
+            model, now, e.UninstallAsked(number=0, **params)
+        ),
+    ),
+    Operation(
+        name="rebuild",
+        event_type=e.RebuildAsked,
+        summary="Rebuild a lost, damaged or outdated record from the members' data",
+        descriptions={
+            "force": "rebuild although nothing shows that the record is outdated",
+            "without": "the unread data to continue without, as the status names it",
+        },
+        dry_run=lambda model, now, params: dry_run_of_rebuild(
+            model, now, e.RebuildAsked(number=0, **params)
+        ),
+        reads_master=True,
     ),
     Operation(
         name="forget",
@@ -355,12 +376,13 @@ class Operator:
         post: Post[e.Event],
         check_settings: CheckSettings = _reject_settings,
         lease_objection: Callable[[Mapping[str, Any]], str] = lambda _: "",
+        with_master_state: Callable[[Model], Model] = lambda model: model,
     ) -> None:
         """Prepare to send operators' requests to the controller, as events through `post`.
 
         Each request is numbered to match its answer.  `lease_objection` may take minutes.
         """
-        self.check_settings = check_settings
+        self.check_settings, self.with_master_state = check_settings, with_master_state
         self._lease_objection = lease_objection
         self._post = post
         self._lock = threading.Lock()

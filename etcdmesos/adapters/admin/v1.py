@@ -241,6 +241,10 @@ def _operation_routes(
                     checked = operator.check_settings(operation.event_type, params)
                     body = {**operation.dry_run(*snapshot(), checked.fields), **checked.report}
                     body["lines"] += [f"warning: {warning}" for warning in body["warnings"]]
+                elif operation.reads_master and "authorization" in request.headers:
+                    authenticate(request, tokens)
+                    model, now = snapshot()
+                    body = operation.dry_run(operator.with_master_state(model), now, params)
                 else:
                     body = operation.dry_run(*snapshot(), params)
                 return Json({**body, "lines": list(map(name_proxies, body["lines"]))})

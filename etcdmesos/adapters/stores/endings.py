@@ -9,14 +9,14 @@ without backups leaves none.  If a note is lost, the next scheduler waits for th
 """
 
 import contextlib
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from etcdmesos.adapters.stores.history import HistoryStore, names_with_suffix
 from etcdmesos.adapters.stores.traces import ClusterTraces
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.cluster.state.events import EndingsRead
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import RunMode, Settings
+from etcdmesos.cluster.state.settings import Settings
 from etcdmesos.errors import StoreUnavailable
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import ErasableStore, Post
@@ -42,6 +42,7 @@ class StoreWithEndings:
         notes: HistoryStore,
         settings: Settings,
         post: Post[Event],
+        is_forgetting: Callable[[], bool],
         local_notes: HistoryStore | None = None,
     ) -> None:
         """Wrap the record's `store`.  `notes` holds a marker per cluster: running, or ended."""
@@ -49,7 +50,7 @@ class StoreWithEndings:
         self._notes = notes
         self._traces = ClusterTraces(notes, local_notes)
         self._settings = settings
-        self._post = post
+        self._post, self._is_forgetting = post, is_forgetting
         self._origin = ""
         """The ID in backups of the cluster whose record was last loaded or saved, or ""."""
         self._open_note_written = False
@@ -100,8 +101,7 @@ class StoreWithEndings:
         """Archive the record, note that its cluster has ended, and return the archive's name."""
         # `_origin` identifies the cluster, and is empty if its record could not be read.
         name = self._store.put_aside()
-        # -rebuild-record also archives an unreadable record, but its cluster keeps running.
-        if self._origin or self._settings.run_mode is RunMode.FORGET:
+        if self._is_forgetting():  # a rebuild also archives the record, but its cluster continues
             with _failure_logged():
                 self._mark_ended()
         return name

@@ -30,7 +30,6 @@ from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import (
     BadVersionError,
     KazooException,
-    NoAuthError,
     NodeExistsError,
     NoNodeError,
     NotEmptyError,
@@ -38,8 +37,9 @@ from kazoo.exceptions import (
     RuntimeInconsistency,
 )
 from kazoo.protocol.states import ZnodeStat
-from kazoo.security import ACL, Permissions
+from kazoo.security import OPEN_ACL_UNSAFE
 
+from etcdmesos.adapters.stores.zookeeper_acls import release_znodes
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
     NotConnected,
@@ -48,14 +48,7 @@ from etcdmesos.adapters.zookeeper.client import (
     is_access_denied,
     znode_path,
 )
-from etcdmesos.adapters.zookeeper.lookout import WatcherThread
 from etcdmesos.cluster.state.codec import decode, encode
-from etcdmesos.cluster.state.events import (
-    Event,
-    LeadershipGained,
-    LeadershipLost,
-    RecordExposed,
-)
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import (
     BadUsage,
@@ -66,7 +59,6 @@ from etcdmesos.errors import (
     StoreUnavailable,
 )
 from etcdmesos.loggers import get_logger
-from etcdmesos.statemachine.ports import Post
 
 log = get_logger(__name__)
 
@@ -169,6 +161,9 @@ class ZooKeeperStore:
             new_stat, *_ = self._commit_if_unchanged(expected, write)
         self._last_valid_stat = self._last_seen_stat = new_stat
         self._saved_framework_id = record.framework_id
+        if record.uninstalled_by is not None and acl != OPEN_ACL_UNSAFE:
+            with suppress(AnswerLost, NotConnected, KazooException):  # RecordGuard tries again
+                release_znodes(self._session, self._folder)
 
     def try_writing(self) -> None:
         """Test the permission to save, and change nothing.  Raises StoreUnavailable, SaveUnknown.
@@ -377,96 +372,3 @@ def _last_change(stat: ZnodeStat) -> tuple[int, int]:
 def _unavailable(context: str, error: Exception) -> StoreUnavailable:
     error_class = StoreForbidden if is_access_denied(error) else StoreUnavailable
     return error_class(f"{context}: {describe_zk_error(error)}")
-
-
-ACL_CHECK_SECONDS = 600.0
-"""Seconds between checks, because an operator may change the ACLs at any time."""
-HISTORY = "history"
-"""The only child znode whose own children keep data for long."""
-ACL_RETRY_SECONDS = 5.0
-"""The delay before the next check when ZooKeeper did not respond."""
-_CLOSE_SECONDS = 2.0
-
-
-class RecordGuard:
-    """Restricts the ACLs of the cluster's znodes, and posts RecordExposed if it cannot.
-
-    Znodes that were created before the schedulers had a ZooKeeper user stay world-writable.  Only
-    the active scheduler restricts them.  A standby could lock out an active scheduler that has no
-    user yet.
-    """
-
-    def __init__(self, session: ZooKeeperSession, folder: str, post: Post[Event]) -> None:
-        """Start a thread that keeps the ACLs of `folder` (`/path/<framework name>`) restricted.
-
-        The caller owns `session`.
-        """
-        self._session = session
-        self._folder = folder
-        self._post = post
-        self._is_leader = False
-        self._posted_reason = ""
-        self._watcher = WatcherThread("zookeeper-guard", session, self._check_acls)
-        self._watcher.start()
-
-    def forward_election_event(self, event: Event) -> None:
-        """Pass on an event of the schedulers' leader election, and note whether this one leads."""
-        self._post(event)
-        if isinstance(event, LeadershipGained | LeadershipLost):
-            self._is_leader = isinstance(event, LeadershipGained)
-            self._watcher.wake()
-
-    def close(self) -> None:
-        """Stop checking.  Takes at most 2 s."""
-        self._watcher.close(_CLOSE_SECONDS)
-
-    def _check_acls(self) -> float:
-        """Restrict the ACLs if this scheduler is active.  Return the seconds to the next check."""
-        if not self._is_leader:
-            return ACL_CHECK_SECONDS
-        try:
-            reason = "; ".join(self._restrict_acls())
-        except AnswerLost, NotConnected:
-            return ACL_RETRY_SECONDS
-        if reason != self._posted_reason:
-            self._posted_reason = reason
-            self._post(RecordExposed(reason=reason))
-        return ACL_CHECK_SECONDS
-
-    def _restrict_acls(self) -> Iterator[str]:
-        """Restrict each world-writable znode, and yield a message for each that fails."""
-        ask = self._session.send_request
-        folder = self._folder
-        try:
-            names = ask(partial(KazooClient.get_children_async, path=folder))
-            if HISTORY in names:
-                pieces = ask(partial(KazooClient.get_children_async, path=f"{folder}/{HISTORY}"))
-                names = [*names, *(f"{HISTORY}/{piece}" for piece in pieces)]
-        except KazooException:  # the folder is gone, or this user may not list it
-            return
-        for znode in (folder, *(f"{folder}/{name}" for name in sorted(names))):
-            try:
-                self._restrict_acl(znode)
-            except NoNodeError:
-                continue
-            except NoAuthError:
-                yield f"{znode} is world-writable, and this user cannot change its ACL"
-            except KazooException as error:
-                yield f"{znode} is world-writable: ZooKeeper answered {type(error).__name__}"
-
-    def _restrict_acl(self, znode: str) -> None:
-        """Replace the "world" entries of a world-writable `znode` with the session's own ACL."""
-        ask = self._session.send_request
-        entries, stat = ask(partial(KazooClient.get_acls_async, path=znode))
-        if not any(map(_is_world_writable, entries)):
-            return
-        kept = [entry for entry in entries if entry.id.scheme != "world"]
-        acl = [*self._session.acl, *kept]
-        ask(partial(KazooClient.set_acls_async, path=znode, acls=acl, version=stat.aversion))
-        log.warning(
-            "restricted the ACL of a znode that any client could change", extra={"znode": znode}
-        )
-
-
-def _is_world_writable(entry: ACL) -> bool:
-    return entry.id.scheme == "world" and bool(entry.perms & ~Permissions.READ)

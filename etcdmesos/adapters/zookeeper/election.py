@@ -9,10 +9,9 @@ if it fails to delete a contender's znode, that znode blocks all contenders, inc
 
 import time
 import uuid
-from operator import methodcaller
 from typing import Any
 
-from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError, NotEmptyError
+from kazoo.exceptions import KazooException, NodeExistsError, NoNodeError
 
 from etcdmesos.adapters.zookeeper.client import (
     AnswerLost,
@@ -74,26 +73,6 @@ class Election:
         This scheduler's znode remains until its ZooKeeper session ends.
         """
         self._watcher.close(_CLOSE_SECONDS)
-
-    def leave_and_delete(self) -> None:
-        """Delete this scheduler's znode, then its parent and grandparent if they are empty.
-
-        Call this after `close`, when the cluster has ended.
-        """
-        folder = self._path.rpartition("/")[0]
-        try:
-            names = self._list_contenders(self._session.request_timeout)
-            own_znodes = [
-                f"{self._path}/{name}" for name in names if name.startswith(self._znode_prefix)
-            ]
-            for znode in (*own_znodes, self._path, folder):
-                self._session.send_request(methodcaller("delete_async", znode))
-        except NotEmptyError:
-            logger.debug("another scheduler or an archived record still exists")
-        except (AnswerLost, NotConnected, KazooException) as error:
-            logger.warning(
-                "znodes could not be deleted", extra={"path": folder, "reason": repr(error)}
-            )
 
     def _poll(self) -> float:
         """Run one round of the schedulers' leader election.  Return the seconds until the next.

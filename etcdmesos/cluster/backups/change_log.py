@@ -20,7 +20,6 @@ from etcdmesos.cluster.queries.copies import (
     open_log_ranges,
 )
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.revisions import revision_of
 from etcdmesos.cluster.state.commands import SaveHash
 from etcdmesos.cluster.state.model import Context, Model
@@ -164,7 +163,7 @@ def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
         cluster_id=model.record.cluster_id,
         member=_member_to_watch(model, state.leader),
         serving=state.serving,
-        public_keys=effective_protections(model).public_keys,
+        public_keys=model.settings.public_keys,
         suspect=suspect_logs,
         # The log is written to the newest backup's folder, so None pauses it while it is suspect.
         newest_backup=None if suspect_logs else next(newest_first, None),

@@ -9,22 +9,19 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
-from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_PROTECTIONS
+from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_SETTINGS
 from etcdmesos.backups.restorable import Fault, has_lost_segments, round_robin
 from etcdmesos.backups.source import BROKEN_BACKUP_REASON
 from etcdmesos.change_log.model import OpenLog
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.listed import with_catalogue
 from etcdmesos.cluster.backups.member_choice import estimated_snapshot_size, member_to_back_up
+from etcdmesos.cluster.configuration import take_settings_from_backup
 from etcdmesos.cluster.queries.copies import backup_index, backups_with_quorum
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.known_backups import describe_absence, describe_missing_backup
 from etcdmesos.cluster.queries.launch_blockers import backup_blocker
-from etcdmesos.cluster.queries.protections import (
-    effective_protections,
-    target_has_protections,
-    with_protections,
-)
+from etcdmesos.cluster.queries.saved_settings import settings_to_save
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.commands import (
     CheckRestorable,
@@ -35,7 +32,6 @@ from etcdmesos.cluster.state.commands import (
 )
 from etcdmesos.cluster.state.events import RestorableChecked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.statemachine.context import event_of
 
 CHECK_INTERVAL_SECONDS = 60.0
@@ -70,7 +66,7 @@ def plan_checks(context: Context) -> Context:
         newest=newest.name if newest else "",
         older=tuple(round_robin(older_backups, model.checks.older_backup_index, count=1)),
         with_log=bool(model.settings.change_log_interval),
-        public_keys=effective_protections(model).public_keys,
+        public_keys=model.settings.public_keys,
         stored=stored_segments,
     )
     # If the backups change during the check, `outdated` is set again and the result is ignored.
@@ -119,10 +115,9 @@ def handle_restorable_checked(context: Context) -> Context:
     fault = event.fault or _launch_fault(context.model, context.now)
     if fault:
         return _report_fault(context, fault)
-    if not target_has_protections(context.model):
-        # The manifests lack the current encryption keys, retention or reseed policy.  A lost record
-        # is rebuilt from the manifests, so take a new backup.
-        context = ask_for_backup(context, FOR_PROTECTIONS)
+    newest = next(backups_with_quorum(context.model), None)
+    if newest and newest.settings != settings_to_save(context.model.record):
+        context = ask_for_backup(context, FOR_SETTINGS)  # a rebuild gets the settings from there
     return _update_checks(context, fault="", repair_attempts=0)
 
 
@@ -154,8 +149,8 @@ def apply_catalogue(context: Context, catalogue: Catalogue) -> Context:
     """Use a freshly read list of the stored backups, and report if the newest backup is missing."""
     expected_name = _expected_newest_backup(context.model, catalogue)
     context = with_catalogue(context, catalogue)
-    # The backups' manifests may have safer backup and reseed settings than the record.
-    context = context.update(record=with_protections(context.model.record, context.model))
+    if context.model.may_change_record:
+        context = take_settings_from_backup(context)
     target_may_be_unmounted = bool(describe_missing_backup(context.model))
     if target_may_be_unmounted:
         context = reread_catalogue_soon(context)
@@ -182,7 +177,7 @@ def _expected_newest_backup(model: Model, catalogue: Catalogue) -> str:
     previous_newest = next(backups_with_quorum(model), None)
     # But that listing may have lacked a backup too, so one that is known to be lost comes first.
     # The saved record reveals such a loss even after a failover.
-    newest_in_record = backup_notes_of(model.record).newest_backup
+    newest_in_record = model.record.newest_backup
     if catalogue.is_missing(newest_in_record):
         return newest_in_record
     if model.checks.lost_backup:

@@ -6,10 +6,9 @@ The rest of the model must never count on a backup that the catalogue lacks.
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first
+from etcdmesos.cluster.configuration import take_settings_from_backup
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup, newest_quorum_backup
-from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
@@ -42,21 +41,16 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def save_backup_notes(context: Context) -> Context:
-    """Save the newest backup's name and the protections in the record, to outlast a failover.
-
-    The protections are the encryption keys, and the retention and reseed policies.
-    """
+    """Save the newest backup's name in the record.  A record that lacks settings takes them."""
     model = context.model
     if model.backups.catalogue is None or not model.may_change_record:
         return context
-    record = with_protections(model.record, model)
+    context = take_settings_from_backup(context)
     newest = newest_quorum_backup(model)
-    newest_changed = newest and newest != backup_notes_of(record).newest_backup
     # While the target lacks known backups, keep the saved name: it shows that they are missing.
-    if newest_changed and not describe_missing_backup(model):
-        # A rebuilt record has `backups_unknown` set until it learns of a backup, as it does here.
-        record = with_backup_notes(record, newest_backup=newest, backups_unknown=False)
-    return context if record is model.record else context.update(record=record)
+    if newest in ("", model.record.newest_backup) or describe_missing_backup(model):
+        return context
+    return context.update_record(newest_backup=newest, backups_unknown=False)
 
 
 def with_backup(context: Context, manifest: Manifest) -> Context:
@@ -68,9 +62,7 @@ def with_backup(context: Context, manifest: Manifest) -> Context:
     taken_with_quorum = not manifest.survivor  # a survivor is a member left after a loss of quorum
     if context.model.may_change_record and taken_with_quorum:
         # Always overwrite the saved name, even if a wrong clock makes the new name sort earlier.
-        record = context.model.record
-        record = with_backup_notes(record, newest_backup=manifest.name, backups_unknown=False)
-        context = context.update(record=record)
+        context = context.update_record(newest_backup=manifest.name, backups_unknown=False)
     return _replace_in_catalogue(context, manifest.name, manifest)
 
 

@@ -8,14 +8,12 @@ from etcdmesos.cluster.queries.known_backups import (
     lineage_backups,
     restored_backup,
 )
-from etcdmesos.cluster.queries.protections import effective_protections
+from etcdmesos.cluster.queries.saved_settings import settings_to_save
 from etcdmesos.cluster.state.backups import BackupRun
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.protections import to_manifest
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 
 
 def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSettings) -> Manifest:
@@ -52,11 +50,7 @@ def manifest_of(model: Model, member: Member, run: BackupRun, settings: BackupSe
         unchanged_from=pre_reseed_revision,  # 0 unless the data is still as the last reseed left it
         data_hash=run.data_hash,
         users=run.users,
-        # The backup and reseed settings, and any -restore-from or -adopt flags, are stored here so
-        # that they outlast a loss of the record.
-        protections=to_manifest(
-            effective_protections(model), backup_notes_of(record).protections_acknowledged_at
-        ),
+        settings=settings_to_save(record),
         origin_flags=_origin_flags(model),
     )
 
@@ -131,6 +125,6 @@ def _origin_flags(model: Model) -> tuple[str, ...]:
     The scheduler refuses to do so when it finds the same flag in this cluster's newest manifest.
     """
     in_earlier_backups = {flag for backup in lineage_backups(model) for flag in backup.origin_flags}
-    in_record = backup_notes_of(model.record).origin_flag
+    in_record = model.record.origin_flag
     flags = {*in_earlier_backups, in_record, model.settings.origin_flag}
     return tuple(sorted(flags - {""}))

@@ -19,7 +19,6 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.backups import BackupRun, BackupStage, BackupView
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.settings import BackupSettings
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.protocol import orders
 from etcdmesos.protocol.orders import BackupReport, BadMessage, Sending
 from etcdmesos.statemachine.context import event_of
@@ -60,7 +59,7 @@ def _newest_vanished_during_outage(context: Context, catalogue: Catalogue) -> bo
     """
     model = context.model
     listed_before = model.backups.catalogue is not None and not describe_missing_backup(model)
-    vanished = listed_before and catalogue.is_missing(backup_notes_of(model.record).newest_backup)
+    vanished = listed_before and catalogue.is_missing(model.record.newest_backup)
     return vanished and not assess(model, context.now).serving
 
 

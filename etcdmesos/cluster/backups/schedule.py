@@ -29,7 +29,6 @@ from etcdmesos.cluster.corruption.schedule import (
 )
 from etcdmesos.cluster.leftovers.upload import retry_leftover_upload_later
 from etcdmesos.cluster.queries.health import assess
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.backups import BackupRun, BackupStage, SnapshotToUpload
 from etcdmesos.cluster.state.commands import (
@@ -246,7 +245,7 @@ def _prepare_upload(context: Context, run: BackupRun, size: int) -> Context:
         # An executor in a container image cannot see the agent's folders and CA certificates, so
         # it sends the snapshot through the scheduler.
         forwarded=in_image or bool(context.model.settings.container_image),
-        public_keys=effective_protections(context.model).public_keys,
+        public_keys=context.model.settings.public_keys,
     )
     return with_backup_run(context, run).wake_by(run.deadline).emit(command)
 

@@ -71,7 +71,7 @@ def _check_commands_allowed(before: Model, step: Step[Model, Record]) -> None:
     paused = before.phase == model.phase == "paused"
     if paused and any(changes_the_cluster(change, model.record) for change in changes):
         raise InvariantBroken("the cluster would be changed while the scheduler is paused")
-    uninstalls = any(isinstance(command, c.Teardown | c.DeleteRecord) for command in step.commands)
+    uninstalls = any(isinstance(command, c.Teardown) for command in step.commands)
     if uninstalls and not (model.store.loaded and model.record.uninstalling):
         raise InvariantBroken("the cluster would be uninstalled before that step is saved")
 
@@ -271,7 +271,7 @@ def _check_member_limits(before: Model, step: Step[Model, Record]) -> None:
     max_members = _member_limit(record)
     # An abandoned restore puts back the members that it was going to replace.
     previous_members = before.record.members or before.record.lost_members
-    knew_members = before.store.loaded and not before.store.rebuilding
+    knew_members = before.store.loaded and not before.rebuilding
     if knew_members and len(record.members) > max(max_members, len(previous_members)):
         raise InvariantBroken("the number of members would exceed the cluster size")
     agents = [member.agent_id for member in record.members if not member.is_external]

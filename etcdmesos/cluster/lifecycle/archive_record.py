@@ -1,33 +1,24 @@
-"""This planner archives a record that is no longer usable, so that a new one can take its place.
+"""This planner archives the record for `forget` or `rebuild`.  It is renamed, and never deleted."""
 
-The record is renamed, not deleted, and only at the operator's request.
-"""
+from attrs import evolve
 
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
-from etcdmesos.cluster.state.commands import PutRecordAside
+from etcdmesos.cluster.state.commands import LoadRecord, PutRecordAside
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.settings import RunMode
 
 
 def plan_record_archiving(context: Context) -> Context:
-    """Rename the scheduler's stored record, so that a new record can take its place.
-
-    This happens only at the operator's request, if the record is unreadable or its framework gone.
-    """
-    model = context.model
-    if not model.leadership.held:
+    """Rename the stored record if the operator has asked for that, so that a new one can follow."""
+    model, task = context.model, context.model.operator_task
+    has_read = model.store.loaded or model.store.unreadable
+    is_wanted = task.forget_requested or task.rebuild_requested
+    if not (is_wanted and has_read and model.leadership.held) or model.under_way(LoadRecord):
         return context
-    framework_gone = model.store.loaded and (
-        model.mesos.framework_removed or not model.record.framework_id
-    )
-    requested = model.settings.run_mode is RunMode.FORGET or model.operator_task.forget_requested
-    # `store.unreadable` is set only with -rebuild-record or -forget-cluster.
-    if not (model.store.unreadable or (framework_gone and requested)):
-        return context
-    if framework_gone:
+    if task.forget_requested and model.store.loaded:
         # First note at the backup target that this cluster is gone.  Otherwise the next cluster of
         # this name would find its backups, and refuse to start empty.
         context, must_wait = mark_backups_uninstalled(context)
         if must_wait:
             return context
-    return context.ask(PutRecordAside())
+    # A save would create the record again.
+    return context.update(store=evolve(model.store, loaded=False)).ask(PutRecordAside())

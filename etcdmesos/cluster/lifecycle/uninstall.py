@@ -1,4 +1,4 @@
-"""This planner uninstalls a cluster: it removes the tasks, volumes, framework and record in turn.
+"""This planner uninstalls a cluster: it removes the tasks, volumes and framework in turn.
 
 Another scheduler must be able to continue at any point.  So the operator's request is saved before
 the first task is killed, and the result of each step is visible in Mesos or in the record store.
@@ -6,16 +6,20 @@ the first task is killed, and the result of each step is visible in Mesos or in 
 
 from attrs import evolve
 
+from etcdmesos.backups.purpose import BEFORE_UNINSTALL
+from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
+from etcdmesos.cluster.closing.stages import writes_may_continue
 from etcdmesos.cluster.health.probes import plan_probes
 from etcdmesos.cluster.queries.agents import all_settled_at
+from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, StopTask
+from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.steps.snapshot_download import revoke_download_url
 from etcdmesos.cluster.storage.agent_operations import SETTLE_SECONDS
 from etcdmesos.cluster.storage.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
@@ -23,28 +27,44 @@ from etcdmesos.mesos.tasks import ALIVE, TaskStatus
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
-def plan_uninstall(context: Context) -> Context:
-    """Stop all tasks, destroy their volumes, remove the framework, and delete the record.
+def plan_last_backup(context: Context) -> Context:
+    """Begin the uninstall of a closed cluster once the backup target has its last write."""
+    model, closure = context.model, context.model.record.closure
+    if not (closure and closure.then_uninstall and closure.closed_revision):
+        return context
+    if model.settings.change_log_interval:
+        is_stored = closure.stage is ClosureStage.CLOSED
+    else:
+        own = (backup for backup in current_backups(model) if not backup.survivor)
+        is_stored = any(backup.revision >= closure.revision for backup in own)
+        context = context if is_stored else ask_for_backup(context, BEFORE_UNINSTALL)
+    if not is_stored or writes_may_continue(model, context.now):
+        return context
+    return context.update_record(uninstalling=True).wake_by(context.now + NEXT_STEP_DELAY)
 
-    Volumes get a deadline, but every task must end before the framework is removed.  The record is
-    deleted only if this process was started with -uninstall: without a record, a standby or a
-    restarted scheduler would bootstrap a new cluster.
+
+def plan_uninstall(context: Context) -> Context:
+    """Stop all tasks, destroy their volumes, and remove the framework.
+
+    Volumes get a deadline, but every task must end before the framework is removed.  The record
+    stays, because a standby or a restarted scheduler would otherwise bootstrap a new cluster.
     """
     context = _take_listed_tasks(revoke_download_url(context))
     model = context.model
     if model.under_way(Teardown):
         return context
-    if isinstance(context.event, UninstallAsked):
+    if isinstance(context.event, UninstallAsked) or model.record.closure is not None:
         # Kill nothing until the request is saved.  A pending kill is repeated until its task is
         # dead, and must not outlive a request whose save has failed.
-        return context.wake_by(context.now + NEXT_STEP_DELAY)
+        return context.update_record(closure=None).wake_by(context.now + NEXT_STEP_DELAY)
     # Note at the backup target that this cluster is uninstalled.  Otherwise the next cluster of
     # this name would find its backups, and refuse to start empty.
     context, still_marking_backups = mark_backups_uninstalled(context)
     if model.framework_uninstalled:
-        if still_marking_backups or model.settings.run_mode is not RunMode.UNINSTALL:
+        if still_marking_backups or model.record.uninstalled_by is not None:
             return context
-        return gate.tear_down(context)  # Only the record is left to delete.
+        tls = model.settings.tls
+        return context.update_record(uninstalled_by=tls.authorities if tls else ())
     if any(map(model.record.member_of_task, lost_tasks(model))):
         context = plan_probes(context)  # `declare-dead` accepts only a member whose probes fail.
     remaining_tasks = tasks_to_stop(model)

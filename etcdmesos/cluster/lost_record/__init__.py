@@ -1,4 +1,4 @@
-"""-rebuild-record makes a new record from what Mesos, etcd and the disks still have.
+"""`rebuild` makes a new record from what Mesos, etcd and the disks still have.
 
 `remains.py` finds the framework, its tasks and its volumes.  If a quorum serves, it confirms the
 member list.  Otherwise `reading.py` has every copy of the data read, without starting etcd on it,

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.configuration import resized
 from etcdmesos.cluster.lost_record.choice import copy_reports
 from etcdmesos.cluster.lost_record.remains import (
     MesosInventory,
@@ -20,12 +19,10 @@ from etcdmesos.cluster.migration.members import (
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
-from etcdmesos.cluster.queries.protections import with_protections
 from etcdmesos.cluster.queries.stale_record import member_name, reported_generations
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
-from etcdmesos.cluster.state.agents import open_operations, with_open_operations
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.cluster.state.migration import Move, MoveStage
 from etcdmesos.cluster.state.model import Model, without
@@ -79,33 +76,33 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         *(number for _, number in reported_generations(model)),
     ]
     generation = max([model.record.generation, *seen_generations]) + SKIPPED_GENERATIONS
-    # Without the flag, keep the auto-compaction setting that the members were launched with.
+    former = model.record
+    # Without a setting, keep the auto-compaction that the members were launched with.
     earlier_compaction = (
-        inventory.auto_compaction if inventory.etcd_tasks else model.record.auto_compaction
+        inventory.auto_compaction if inventory.etcd_tasks else former.auto_compaction
     )
-    record = Record(
+    lacks_settings = former.config is None or former.settings_unknown_before
+    return Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,
         framework_id=inventory.framework.id,
         first_framework_id=inventory.first_framework_id,
-        epoch=max([model.record.epoch, *(label.epoch for label in labels)]) + SKIPPED_EPOCHS,
-        target_size=settings.cluster_size,
-        used_cluster_sizes=(settings.cluster_size,),
+        role=former.role if inventory.framework.id == former.framework_id else "",
+        epoch=max([former.epoch, *(label.epoch for label in labels)]) + SKIPPED_EPOCHS,
+        target_size=former.target_size,
         generation=generation,
         attempted_generation=generation,
-        starts_from=Origin.ESTABLISHED,
+        starts_from=Origin.REBUILT,
         next_member=unused_member_number(model, inventory),
         auto_compaction=settings.auto_compaction or earlier_compaction,
-        doubtful_volumes=model.record.doubtful_volumes,
-        config=model.record.config,  # settings that were applied since the record was lost
+        doubtful_volumes=former.doubtful_volumes,
+        operations=former.operations,
+        config=former.config,
+        settings_unknown_before=generation if lacks_settings else 0,
+        backup_target=former.backup_target or settings.backup_target,
+        newest_backup=former.newest_backup,
+        backups_unknown=settings.backups is not None and not former.newest_backup,
     )
-    if is_half_rebuilt(model.record):
-        # Keep what the rebuild has saved so far, such as the backup and reseed settings.
-        interim_record = model.record
-        record = evolve(
-            record, protections=interim_record.protections, extensions=interim_record.extensions
-        )
-    return with_protections(with_open_operations(record, open_operations(model.record)), model)
 
 
 def unused_member_number(
@@ -124,7 +121,7 @@ def build_record(
 ) -> Record | Wait:
     """Rebuild the lost record from etcd's member list and the tasks and volumes in `inventory`.
 
-    Return a `Wait` with the reason if the scheduler's flags do not allow these members.
+    Return a `Wait` with the reason if the settings do not allow these members.
     """
     record = empty_record(model, inventory)
     data_by_member = possible_data_copies(model, inventory, record, now)
@@ -152,13 +149,12 @@ def build_record(
         move=move,
     )
     if model.settings.single_instance_per_agent and share_an_agent(record.members):
-        return Wait(Reason(Code.MEMBERS_SHARE_AGENT, flag="-rebuild-record"))
-    # A larger size may have been lost with the record.  Keep it as if `resize` had set it, so that
-    # the -cluster-size in the schedulers' files does not shrink the cluster later either.  The
-    # largest cluster has one member more than any size during a replacement.
-    listed_size = min(len(members), MAX_CLUSTER_SIZE)
-    if listed_size > record.target_size:
-        record = resized(record, listed_size)
+        return Wait(Reason(Code.MEMBERS_SHARE_AGENT))
+    # A larger size may have been lost with the record.  The largest cluster has one member more
+    # than any size during a replacement.
+    record = evolve(
+        record, target_size=max(record.target_size, min(len(members), MAX_CLUSTER_SIZE))
+    )
     unlisted = (copy for name, copy in data_by_member.items() if record.member(name) is None)
     record = record.with_leftovers(*_leftovers_to_keep(model, inventory, unlisted, record))
     # Where a member's TLS is optional, use it only if this scheduler has certificates.

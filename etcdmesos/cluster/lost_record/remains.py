@@ -70,16 +70,11 @@ def find_mesos_inventory(model: Model) -> MesosInventory | Reason:
     """Return the framework, tasks and volumes to rebuild the record from, or why that must wait."""
     state = model.mesos.master_state
     cluster_name = model.settings.cluster_name
-    if model.mesos.framework_removed:
-        return Reason(
-            Code.FRAMEWORK_REMOVED, cluster=cluster_name, framework=model.record.framework_id
-        )
     if state is None:
         return Reason(Code.WAITING_FOR_MASTER_STATE)
-    own_inventory = _inventory_of(model, model.record.framework_id)
     if is_half_rebuilt(model.record):
-        return own_inventory  # The rebuild has already chosen its framework.
-    candidates = _likeliest_inventories(model, own_inventory)
+        return own_inventory(model)  # The rebuild has already chosen its framework.
+    candidates = _likeliest_inventories(model)
     # A new master's lists are incomplete until its agents have registered again.  A stopped cluster
     # need not wait for that, because the member lists on its disks show which members are missing.
     if state.outstanding_agents and not _is_stopped_cluster(candidates):
@@ -103,11 +98,13 @@ def _is_stopped_cluster(candidates: list[MesosInventory]) -> bool:
     return bool(candidates) and not candidates[0].running_tasks
 
 
-def _likeliest_inventories(model: Model, own_inventory: MesosInventory) -> list[MesosInventory]:
-    """Return the inventories of the frameworks with the strongest evidence of owning the cluster.
+def own_inventory(model: Model) -> MesosInventory:
+    """Return the inventory of the framework that the record names."""
+    return _inventory_of(model, model.record.framework_id)
 
-    `own_inventory` is that of the framework that the record names.
-    """
+
+def _likeliest_inventories(model: Model) -> list[MesosInventory]:
+    """Return the frameworks with the strongest evidence of owning the cluster."""
     state = model.mesos.master_state
     assert state is not None
     listed = [_inventory_of(model, framework.id) for framework in state.frameworks]
@@ -118,8 +115,8 @@ def _likeliest_inventories(model: Model, own_inventory: MesosInventory) -> list[
     if non_empty:
         return non_empty
     # Only its volumes show a framework that the master has removed or forgotten.
-    if own_inventory.volumes:
-        return [own_inventory]
+    if (own := own_inventory(model)).volumes:
+        return [own]
     return [_inventory_of(model, framework_id) for framework_id in frameworks_with_volumes(model)]
 
 

@@ -24,7 +24,6 @@ from etcdmesos.cluster.queries.own_data import (
     lacks_usable_quorum,
     restarts_in_place,
 )
-from etcdmesos.cluster.queries.protections import effective_protections, reseed_timeout
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, seed_of
 from etcdmesos.cluster.queries.restart_config import (
@@ -169,7 +168,7 @@ def earliest_restart_time(model: Model, member: Member) -> float:
         return -math.inf
     if restart.quorum_served:
         # The backoff is from an earlier outage, and must end before a reseed stops waiting.
-        return min(restart.retry_at, restart.restarted_at + reseed_timeout(model) / 2)
+        return min(restart.retry_at, restart.restarted_at + model.settings.reseed_timeout / 2)
     return restart.retry_at
 
 
@@ -280,7 +279,7 @@ def _may_use_other_ports(model: Model, member: Member, now: float) -> bool:
         return False
     if member.is_recalled:
         return True
-    if effective_protections(model).manual_reseed or model.settings.artifacts.restorer is None:
+    if not model.settings.auto_reseed or model.settings.artifacts.restorer is None:
         return False
     return bool(member.tasks[-1].new_ports) or _is_shortage_lasting(model, member, now)
 
@@ -291,7 +290,7 @@ def _is_shortage_lasting(model: Model, member: Member, now: float) -> bool:
     The other half is left for a task to start, before a reseed stops waiting for the member.
     """
     shortage = model.member_view(member.name).restart_shortage
-    return shortage is not None and now >= shortage.since + reseed_timeout(model) / 2
+    return shortage is not None and now >= shortage.since + model.settings.reseed_timeout / 2
 
 
 def _may_recreate_volume(model: Model, member: Member, now: float) -> bool:

@@ -67,4 +67,4 @@ def handle_leader_seen(context: Context) -> Context:
     leadership = context.model.leadership
     if leadership.held:
         return context  # The event is older than this scheduler's own leadership.
-    return context.update(leadership=evolve(leadership, holder=holder, reason="", stood_by=True))
+    return context.update(leadership=evolve(leadership, holder=holder, reason=""))

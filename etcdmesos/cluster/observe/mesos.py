@@ -8,14 +8,13 @@ from collections.abc import Iterator
 from attrs import evolve
 
 from etcdmesos.cluster.membership.new_agents import has_new_agent
-from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt, is_new, starts_with_volumes
+from etcdmesos.cluster.queries.new_cluster import is_new, starts_with_volumes
 from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, HeldOffer, MesosLink, Model, without
 from etcdmesos.cluster.state.placement import ZoneSearch
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.storage.missing_data import search_again_after_agent_change
 from etcdmesos.cluster.storage.volumes import save_unknown_volumes
 from etcdmesos.cluster.tasks.labels import FIRST_FRAMEWORK, PREFIX
@@ -36,14 +35,6 @@ def handle_subscribed(context: Context) -> Context:
     the record.  A scheduler that takes over later replaces this subscription with its own.
     """
     event = event_of(context, e.Subscribed)
-    settings = context.model.settings
-    if settings.run_mode is RunMode.FORGET:
-        # -forget-cluster is only for a removed framework, and this one could still subscribe.
-        reason = (
-            f"Mesos has not removed framework {event.framework_id} of cluster "
-            f"{settings.cluster_name}: use -uninstall={settings.cluster_name}"
-        )
-        return context.emit(c.Exit(status=1, reason=reason))
     context = context.update(
         maintenance=evolve(
             context.model.maintenance,
@@ -143,7 +134,7 @@ def handle_framework_refused(context: Context) -> Context:
 
     The exception is a framework that Mesos has removed.  The scheduler then keeps running, so that
     the operator can see the status and decide.  It registers a new framework instead if the record
-    has no cluster yet, if it has just been started with -rebuild-record, or for an uninstall.
+    has no cluster yet, during a rebuild, or for an uninstall.
     A new cluster with volumes also waits if its role is refused, which `init` may have chosen.
     """
     message = event_of(context, e.FrameworkRefused).message
@@ -152,12 +143,10 @@ def handle_framework_refused(context: Context) -> Context:
     if removed and record.framework_id:
         # An uninstall gives up the members' volumes before its teardown, so this was not its own.
         if record.uninstalling and record.volume_owners:
-            return replace_framework_for_uninstall(context)
-        # A record that is being rebuilt has no members yet, but does list the cluster's data.
-        has_cluster = not is_new(record) or is_half_rebuilt(record)
-        if record.uninstalling or (has_cluster and not _may_replace_framework(context.model)):
+            return replace_removed_framework(context)
+        if record.uninstalling or not is_new(record):
             return mark_framework_removed(context, message)
-        if has_cluster:
+        if record.leftovers or record.awaits_rebuild:  # the volumes name the removed framework
             context = context.update_record(first_framework_id=record.installation_id)
         return schedule_resubscribe(context.update_record(framework_id=""), message)
     if starts_with_volumes(context.model) and "role" in message.lower():
@@ -167,19 +156,16 @@ def handle_framework_refused(context: Context) -> Context:
     )
 
 
-def replace_framework_for_uninstall(context: Context) -> Context:
-    """Schedule a new framework, whose offers are needed to destroy a removed one's volumes."""
-    # Mesos offers them at once, although the members may still be writing to them.
+def replace_removed_framework(context: Context) -> Context:
+    """Schedule a new framework, to use or destroy the data of the one that Mesos has removed."""
+    # Mesos offers the volumes at once, although the members may still be writing to them.
     at = context.now + context.model.settings.grace
     link = MesosLink(subscription_number=context.model.mesos.subscription_number, subscribe_at=at)
-    first_id = context.model.record.installation_id
-    return context.update(mesos=link).update_record(framework_id="", first_framework_id=first_id)
-
-
-def _may_replace_framework(model: Model) -> bool:
-    """Return whether the operator has asked to continue the cluster of a removed framework."""
-    # The flag must not undo a teardown that comes after it.
-    return model.settings.run_mode is RunMode.REBUILD and not model.mesos.subscription_number
+    return context.update(mesos=link).update_record(
+        framework_id="",
+        first_framework_id=context.model.record.installation_id,
+        uninstalled_by=None,
+    )
 
 
 def mark_framework_removed(context: Context, message: str) -> Context:
@@ -209,7 +195,7 @@ def handle_master_state_read(context: Context) -> Context:
     event = event_of(context, e.MasterStateRead)
     mesos = context.model.mesos
     unregistered = not context.model.record.framework_id
-    state_needed = mesos.subscribed or context.model.store.rebuilding or unregistered
+    state_needed = mesos.subscribed or context.model.rebuilding or unregistered
     if event.subscription != mesos.subscription_number or not state_needed:
         return context
     mesos = evolve(mesos, withheld_agents=event.state.withheld)

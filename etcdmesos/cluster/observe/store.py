@@ -7,27 +7,25 @@ it finds that another scheduler has done the same.
 from attrs import evolve
 
 from etcdmesos.cluster.configuration import after_takeover, select_settings
-from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.members import share_an_agent
-from etcdmesos.cluster.queries.new_cluster import awaits_origin, is_half_rebuilt
+from etcdmesos.cluster.queries.new_cluster import is_new
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
-from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.origin import with_origin
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import (
     Context,
-    Model,
+    MembershipView,
+    OperatorTask,
     StoreLink,
     saved_final_statuses,
     without_obsolete_tasks,
 )
 from etcdmesos.cluster.state.record import BY_DRAIN, Member, Origin, Pause, Record
 from etcdmesos.cluster.state.record import Step as MemberStep
-from etcdmesos.cluster.state.settings import AUTO_COMPACTION, RunMode, Settings
-from etcdmesos.cluster.storage.volumes import save_unknown_volumes, with_abandoned_volume_warning
-from etcdmesos.cluster.tasks.stopping import unstopped_member_warnings
+from etcdmesos.cluster.state.settings import AUTO_COMPACTION, Settings
+from etcdmesos.cluster.storage.volumes import save_unknown_volumes
 from etcdmesos.statemachine.asking import exponential_backoff
 from etcdmesos.statemachine.context import event_of
 
@@ -50,30 +48,72 @@ def handle_record_loaded(context: Context) -> Context:
     if store.read_is_stale or leadership_suspended:
         # A stale read is one that began before this scheduler became active.
         return context.update(store=evolve(store, read_is_stale=False))
-    record = loaded or Record(
-        cluster_name=settings.cluster_name,
-        framework_name=settings.framework_name,
-        target_size=settings.cluster_size,
-        auto_compaction=AUTO_COMPACTION,
-    )
+    if loaded is None and leadership.held and context.model.rebuilding:
+        context = begin_rebuild(context)  # The former record has been archived.
+        loaded = context.model.record
+    record = record_to_use(loaded, settings)
     if error := settings_error(record, settings):
         return context.emit(c.Exit(status=2, reason=error))
     if not leadership.held:
         standby_link = StoreLink(next_load_at=context.now + settings.standby_look)
         return context.update(record=record, store=standby_link)
-    if loaded is None and own_epoch and context.model.record.uninstalling:
-        # Deleting the record is the last step of an uninstall, so the uninstall is complete.
-        return context.emit(c.Exit(status=0, reason=uninstalled_message(context.model)))
-    if loaded is None and settings.run_mode in (RunMode.UNINSTALL, RunMode.FORGET):
-        reason = f"there is no record of cluster {settings.cluster_name}"
-        return context.emit(c.Exit(status=2, reason=reason))
-
     if own_epoch and record.epoch > own_epoch:
         reason = "another scheduler has taken over this cluster"
         return context.emit(c.Exit(status=1, reason=reason))
-    record = _with_flags_applied(_claimed_record(context, record), context.model)
+    record = with_usable_tls(with_origin(_claimed_record(context, record), settings), settings)
+    record = after_takeover(context.model, record).record
     context = select_settings(_activate_record(context, record))
     return save_unknown_volumes(context, [held.offer for held in context.model.offers.values()])
+
+
+def record_to_use(stored: Record | None, settings: Settings) -> Record:
+    """Return the `stored` record, or a new one if there is none or this is a new installation.
+
+    A scheduler with another CA than the uninstalled cluster's was never one of its schedulers.
+    """
+    own = set(settings.tls.authorities if settings.tls else ())
+    former = stored.uninstalled_by if stored else None
+    if stored and not (own and former is not None and own.isdisjoint(former)):
+        return stored
+    return Record(
+        cluster_name=settings.cluster_name,
+        framework_name=settings.framework_name,
+        epoch=stored.epoch if stored else 0,
+        target_size=settings.cluster_size,
+        auto_compaction=AUTO_COMPACTION,
+    )
+
+
+def begin_rebuild(context: Context) -> Context:
+    """Replace the record by one without a cluster, which `plan_rebuild` then fills."""
+    model, record = context.model, context.model.record
+    if not is_new(record) or model.operator_task.rebuild_requested:
+        record = Record(
+            cluster_name=record.cluster_name,
+            framework_name=record.framework_name,
+            framework_id=record.framework_id,
+            first_framework_id=record.first_framework_id,
+            role=record.role,
+            epoch=record.epoch,
+            sequence=record.sequence,
+            target_size=record.target_size,
+            generation=record.generation,
+            doubtful_volumes=record.doubtful_volumes,
+            operations=record.operations,
+            auto_compaction=record.auto_compaction,
+            config=record.config,
+            settings_unknown_before=1,  # a backup may have newer settings than this record
+            backup_target=record.backup_target,
+        )
+    # What was read from the master and from etcd may be outdated too.  The master is read again a
+    # moment later, when it has received the launches that are still on their way.
+    mesos = evolve(model.mesos, master_state=None, read_state_at=context.now + 1.0)
+    return context.update(
+        record=evolve(record, starts_from=Origin.REBUILT, restore=None),
+        mesos=evolve(mesos, framework_removed=False),
+        membership=MembershipView(),
+        operator_task=OperatorTask(),
+    )
 
 
 def _claimed_record(context: Context, record: Record) -> Record:
@@ -92,27 +132,12 @@ def _claimed_record(context: Context, record: Record) -> Record:
     return record
 
 
-def _with_flags_applied(record: Record, model: Model) -> Record:
-    """Return the loaded `record` with the changes that this scheduler's flags ask for."""
-    settings = model.settings
-    if settings.run_mode is RunMode.UNINSTALL:
-        record = evolve(record, uninstalling=True)
-    elif settings.run_mode is not RunMode.FORGET:
-        record = with_origin(record, settings)  # where a new cluster gets its data from
-    return after_takeover(model, with_usable_tls(record, settings)).record
-
-
 def _activate_record(context: Context, record: Record) -> Context:
     """Put the loaded `record` into the model, and drop the tasks and kills that contradict it."""
     model = context.model
     # Forget dead tasks that the stored record does not have.  If a save failed, their launch was
     # never sent, and their IDs may now be used for real tasks.
     tasks = without_obsolete_tasks(model.tasks, record)
-    # The rebuild of a lost record continues if it was interrupted.  It begins if the operator asks
-    # for it, and `record` is still empty although a cluster has existed (`ESTABLISHED`).
-    rebuilding = is_half_rebuilt(record) or (
-        model.settings.run_mode is RunMode.REBUILD and awaits_origin(record, Origin.ESTABLISHED)
-    )
     is_first_load = not model.leadership.epoch
     return context.update_member_views(joining_since=None).update(
         record=record,
@@ -127,7 +152,6 @@ def _activate_record(context: Context, record: Record) -> Context:
         leadership=evolve(model.leadership, epoch=record.epoch),
         store=StoreLink(
             loaded=True,
-            rebuilding=rebuilding,
             next_load_at=model.store.next_load_at,
             saves_failed=model.store.saves_failed,
         ),
@@ -157,12 +181,8 @@ def settings_error(record: Record, settings: Settings) -> str:
         )
     one_per_agent = record.config is None and settings.single_instance_per_agent
     if one_per_agent and share_an_agent(record.members):
-        return str(Reason(Code.MEMBERS_SHARE_AGENT))
-    if settings.run_mode in (RunMode.RUN, RunMode.REBUILD) and not record.uninstalling:
-        return missing_ca_error(record, settings)
-    if settings.run_mode is RunMode.UNINSTALL and not record.uninstalling:
-        return str(uninstall_blocker(record) or "")
-    return ""
+        return "two members run on one agent: set -single-instance-per-slave=false"
+    return "" if record.uninstalling else missing_ca_error(record, settings)
 
 
 def missing_ca_error(record: Record, settings: Settings) -> str:
@@ -176,13 +196,6 @@ def missing_ca_error(record: Record, settings: Settings) -> str:
     return ""
 
 
-def uninstalled_message(model: Model) -> str:
-    """Return the final message of an uninstall, with what it could not stop or destroy."""
-    done = f"cluster {model.settings.cluster_name} is uninstalled"
-    text = "; ".join([done, *map(str, unstopped_member_warnings(model))])
-    return with_abandoned_volume_warning(text, model.record)
-
-
 def handle_record_exposed(context: Context) -> Context:
     """Store why other ZooKeeper clients can change the record, or "" if they cannot.
 
@@ -194,20 +207,17 @@ def handle_record_exposed(context: Context) -> Context:
 def handle_record_archived(context: Context) -> Context:
     """After the record is archived, exit if the operator asked to forget the cluster.
 
-    Otherwise -rebuild-record has archived an unreadable record.  Load again, to build a new one.
+    Otherwise load again, which begins the rebuild.
     """
     name = event_of(context, e.RecordPutAside).name
     settings = context.model.settings
-    if settings.run_mode is RunMode.FORGET or context.model.operator_task.forget_requested:
+    if context.model.operator_task.forget_requested:
         reason = (
             f"the record of cluster {settings.cluster_name} was archived as {name}; the next "
             "scheduler to start will bootstrap a new cluster, unless agents have this one's volumes"
         )
         return context.emit(c.Exit(status=0, reason=reason))
-    message = f"the unreadable record was archived as {name}"
-    view = evolve(context.model.operator_task, failure=message)
-    # A fresh StoreLink has no loaded record, which makes the scheduler load it again.
-    return context.update(operator_task=view, store=StoreLink())
+    return context.update(store=StoreLink())
 
 
 def _merge_observed_facts(stored: Record, in_memory: Record) -> Record:
@@ -288,13 +298,11 @@ def handle_record_unavailable(context: Context) -> Context:
     if event.unreadable and context.model.leadership.held:
         if event.too_new:
             return context.emit(c.Exit(status=1, reason=reason))
-        if context.model.settings.run_mode in (RunMode.REBUILD, RunMode.FORGET):
-            # These modes allow the unreadable record to be archived.
-            return context.update(store=StoreLink(unreadable=True, reason=reason))
-        reason += "; making no changes until you restore the record or use -rebuild-record"
+        reason += "; making no changes until you restore the record or run etcd-mesos-ctl rebuild"
     wait = context.model.settings.read_record_again
     return context.update(
         store=StoreLink(
+            unreadable=event.unreadable,
             reason=reason,
             next_load_at=context.now + wait,
             epoch_claim_failed=store.epoch_claim_failed,

@@ -20,7 +20,6 @@ from etcdmesos.cluster.placement.zones import is_second_choice, plan_zone_search
 from etcdmesos.cluster.queries.failures import reasons_to_replace
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.safety.gate import awaits_test_write
-from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import Decline, ReadAgents, Revive, Suppress
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import Member
@@ -166,7 +165,7 @@ def _offers_awaiting_master(model: Model) -> Collection[str]:
     """Return the held offers whose use may depend on an answer that Mesos is about to give."""
     if model.under_way(ReadAgents):
         return model.offers
-    busy = {o.agent_id for o in open_operations(model.record) if not o.forgotten}
+    busy = {o.agent_id for o in model.record.operations if not o.forgotten}
     return [offer_id for offer_id, held in model.offers.items() if held.offer.agent_id in busy]
 
 

@@ -2,7 +2,6 @@
 
 import math
 
-from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.model import Model
 
 FRESH_SECONDS = 1.0
@@ -16,7 +15,7 @@ def registering_agents(model: Model, now: float) -> set[str]:
 
 def blocked_agents(model: Model, now: float) -> set[str]:
     """Return the agents that may still be registering, or have an open operation."""
-    return registering_agents(model, now).union(o.agent_id for o in open_operations(model.record))
+    return registering_agents(model, now).union(o.agent_id for o in model.record.operations)
 
 
 def may_operate(model: Model, agent_id: str, now: float) -> bool:

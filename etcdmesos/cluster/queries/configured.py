@@ -1,4 +1,4 @@
-"""What the operator has configured: the applied settings, or else this scheduler's own."""
+"""What the operator has configured: the record's settings, or else this scheduler's own."""
 
 from attrs import evolve
 
@@ -24,7 +24,8 @@ def configured_settings(model: Model) -> Settings:
 
 @memoised
 def _with_applied(settings: Settings, applied: ClusterConfig) -> Settings:
-    return settings.with_config(applied)
+    is_own = evolve(applied, cluster_size=settings.config.cluster_size) == settings.config
+    return settings if is_own else settings.with_config(applied)
 
 
 @memoised

@@ -22,7 +22,7 @@ def is_sandbox_needed(model: Model, task_id: str) -> bool:
     lost = (member for member in record.lost_members if member.sandbox)
     owner = next((m for m in (*record.members, *lost, *former) if m.name == name and m.tasks), None)
     if owner is None:
-        return model.store.rebuilding or bool(newer_than_record(model))
+        return model.rebuilding or bool(newer_than_record(model))
     number, last = task_number(task_id), task_number(owner.tasks[-1].id)
     status = model.tasks.get(owner.tasks[-1].id)
     if owner.volume_size or (number < last and status and status.state in EXECUTOR_RUNNING_STATES):

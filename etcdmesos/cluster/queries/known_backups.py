@@ -12,12 +12,11 @@ from etcdmesos.backups.manifest import (
 )
 from etcdmesos.cluster.queries.copies import backups
 from etcdmesos.cluster.queries.memo import memoised
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.protections import Protections
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.reseed import CompletedReseed
 from etcdmesos.cluster.state.restore import CompletedRestore
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.statemachine.step import Event
 
 
@@ -30,27 +29,32 @@ def describe_missing_backup(model: Model) -> str:
     catalogue = model.backups.catalogue
     if catalogue is None:
         return ""
-    notes = backup_notes_of(model.record)
+    record = model.record
     # A rebuilt record does not know which backups to expect.
-    if notes.backups_unknown and not newest_quorum_backup(model):
+    if record.backups_unknown and not newest_quorum_backup(model):
         return f"if this cluster had a backup, it {MISSING_AT_TARGET}"
-    is_missing = catalogue.is_missing(notes.newest_backup)
-    return f"{notes.newest_backup} {describe_absence(model)}" if is_missing else ""
+    is_missing = catalogue.is_missing(record.newest_backup)
+    return f"{record.newest_backup} {describe_absence(model)}" if is_missing else ""
 
 
 def describe_absence(model: Model) -> str:
     """Return the likely reason why the target lacks a known backup, to follow the backup's name."""
     if not has_other_target(model):
         return MISSING_AT_TARGET
-    saved = model.record.protections
-    previous = f"{saved.target} at {saved.s3_endpoint}" if saved.s3_endpoint else saved.target
-    return f"is not at the backup target, which has changed from {previous}"
+    return f"is not at the backup target, which has changed from {model.record.backup_target}"
 
 
 def has_other_target(model: Model) -> bool:
     """Return whether this scheduler's backup target differs from the one in the record."""
-    saved, own = model.record.protections, Protections.of(model.settings)
-    return bool(saved.target) and (saved.target, saved.s3_endpoint) != (own.target, own.s3_endpoint)
+    return model.record.backup_target not in (None, model.settings.backup_target)
+
+
+def other_target_warning(model: Model) -> Reason | None:
+    """Return a warning if this scheduler has another backup target than the record, or none."""
+    if not has_other_target(model):
+        return None
+    code = Code.BACKUP_TARGET_CHANGED if model.settings.backups else Code.BACKUPS_STOPPED
+    return Reason(code, flags=str(model.record.backup_target))
 
 
 def describe_read_failure(model: Model, failure: Event, expected: str) -> str:

@@ -7,7 +7,6 @@ from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.observations import LeftoverView
 from etcdmesos.cluster.state.record import Leftover, Role, Step
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
 
@@ -90,5 +89,5 @@ def _could_be_seed(model: Model, leftover: Leftover) -> bool:
 def _newest_backup_generation(model: Model) -> int:
     """Return the generation of the newest backup that is known to exist, or 0."""
     listed = (backup.name for backup in backups(model)[:1])
-    names = (backup_notes_of(model.record).newest_backup, *listed)
+    names = (model.record.newest_backup, *listed)
     return max(parse_backup_name(name).generation for name in names)

@@ -6,7 +6,6 @@ from etcdmesos.backups.manifest import origin_in, origin_of
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Origin, Record
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.mesos.resources import Claim
 from etcdmesos.mesos.roles import NO_VOLUMES
 
@@ -24,11 +23,7 @@ def awaits_origin(record: Record, origin: Origin) -> bool:
 def is_half_rebuilt(record: Record) -> bool:
     """Return whether the rebuild of a lost record has found data, but added no members yet."""
     # A rebuild first saves each data directory that it finds as a former member's (`leftovers`).
-    return (
-        bool(record.leftovers)
-        and awaits_origin(record, Origin.ESTABLISHED)
-        and not record.uninstalling
-    )
+    return bool(record.leftovers) and record.awaits_rebuild
 
 
 def frameworks_with_volumes(model: Model) -> tuple[str, ...]:
@@ -83,8 +78,9 @@ def hidden_volumes_blocker(model: Model) -> Reason | None:
 
 def starts_with_volumes(model: Model) -> bool:
     """Return whether a new cluster is to get volumes.  It can still do without them."""
-    is_normal_run = model.settings.run_mode is RunMode.RUN
-    return is_normal_run and model.settings.volumes is not None and is_new(model.record)
+    record = model.record
+    is_planned = is_new(record) and not (record.awaits_rebuild or record.uninstalling)
+    return is_planned and model.settings.volumes is not None
 
 
 def given_up_origins(model: Model) -> set[str]:
@@ -155,8 +151,8 @@ def new_cluster_blocker(model: Model) -> Reason | None:
         return Reason(Code.FRAMEWORKS_HIDDEN, framework=record.framework_id)
     if (name_conflict := name_conflict_blocker(model)) is not None:
         return name_conflict
-    # Even a new record notes this, after -rebuild-record or an earlier name conflict.
-    if record.origin is Origin.ESTABLISHED:
+    # Even a new record notes this, after `rebuild` or an earlier name conflict.
+    if record.origin in (Origin.ESTABLISHED, Origin.REBUILT):
         return empty_bootstrap_blocker(record)
     if frameworks := frameworks_with_volumes(model):
         origins = _start_empty_value(model)
@@ -182,12 +178,7 @@ def name_conflict_blocker(model: Model) -> Reason | None:
         # ACLs may hide the tasks, but their use of resources still shows.
         has_tasks = tasks or framework.uses_agents
         if has_tasks and framework.id != model.record.framework_id:
-            # A rebuild keeps the framework of a record that has a cluster.
-            has_cluster = not is_new(model.record) or is_half_rebuilt(model.record)
-            earlier = model.record.installation_id if has_cluster else ""
-            return Reason(
-                Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks, earlier=earlier
-            )
+            return Reason(Code.FRAMEWORK_NAME_TAKEN, framework=framework.id, tasks=tasks)
     return None
 
 

@@ -23,7 +23,6 @@ from etcdmesos.cluster.queries.members import (
 )
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.missing_data import found_no_data, lost_data_while_others_serve
-from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -143,14 +142,14 @@ def return_deadline(model: Model, member: Member, now: float) -> float:
     # Without a quorum, the alternative is a reseed or restore.
     if exited_with_data(model, member):
         since = now if outage is None else outage.waiting_since
-        return since + reseed_timeout(model)
+        return since + model.settings.reseed_timeout
     # A member that was just restarted gets time to rejoin.
     restart = view.restart
     if restart is None or model.has_exited(member) or _is_waiting_futile(model, member, restart):
         return 0.0
     # If its old options make etcd fail, a short timeout must not end before that is known.
     at_least = CRASH_REPORT_SECONDS if pending_options(model, member) else 0.0
-    return restart.restarted_at + max(reseed_timeout(model), at_least)
+    return restart.restarted_at + max(model.settings.reseed_timeout, at_least)
 
 
 def _is_waiting_futile(model: Model, member: Member, restart: RestartView) -> bool:
@@ -324,5 +323,5 @@ def start_blocked_until(model: Model, member: Member) -> float:
     )
     refused = last_status.state is TaskState.ERROR
     if refused or (failed_in_executor and not found_no_data(last_status)):
-        return restart.retry_at + reseed_timeout(model)
+        return restart.retry_at + model.settings.reseed_timeout
     return 0.0

@@ -14,7 +14,7 @@ def readiness_blocker(model: Model) -> Reason | None:
     store, mesos, record = model.store, model.mesos, model.record
     if not model.leadership.held:
         return _standby_reason(model.leadership)
-    if store.rebuilding:
+    if model.rebuilding and (store.loaded or not store.reason):
         return Reason(Code.REBUILDING_RECORD)
     if not store.loaded:
         return Reason(Code.WAITING_FOR_RECORD, said=store.reason)
@@ -41,7 +41,7 @@ def knows_cluster(model: Model) -> bool:
 
     An empty record proves nothing, because it may have been lost while the cluster serves.
     """
-    has_record = model.store.loaded and not model.store.rebuilding and not is_new(model.record)
+    has_record = model.store.loaded and not model.rebuilding and not is_new(model.record)
     return has_record and not newer_than_record(model)
 
 

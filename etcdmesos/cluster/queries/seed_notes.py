@@ -6,9 +6,6 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.protocol.seed_note import SeedNote
 
-ABANDONED_SEEDS = "abandoned_seeds"
-"""The key in the record's `extensions` for the generations of the latest abandoned seeds."""
-
 
 def reported_cluster_ids(model: Model, member: Member) -> set[str]:
     """Return the clusters that the member's etcd and its executor last named to this scheduler."""
@@ -33,7 +30,7 @@ def disproves_record(model: Model, member: Member) -> bool:
 def holds_abandoned_seed(model: Model, member: Member) -> bool:
     """Return whether the member has a seed with writes, from an attempt that the record gave up."""
     note = _unexpected_note(model, member)
-    return note is not None and note.generation in model.record.extensions.get(ABANDONED_SEEDS, ())
+    return note is not None and note.generation in model.record.abandoned_seeds
 
 
 def _unexpected_note(model: Model, member: Member) -> SeedNote | None:

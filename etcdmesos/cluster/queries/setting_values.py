@@ -1,15 +1,19 @@
 """The values of the cluster's settings by flag name: those in effect, and this scheduler's own."""
 
 import hashlib
-import operator
 import shlex
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from etcdmesos.backups.retention import Keep, Retention
+from etcdmesos.backups.retention import Keep
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.state import constraints
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, MAX_CLUSTER_SIZE, ClusterConfig
+from etcdmesos.cluster.state.cluster_config import (
+    CLUSTER_FLAGS,
+    MAX_CLUSTER_SIZE,
+    ClusterConfig,
+    public_keys,
+)
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.etcd.options import compaction_option, option_name
 from etcdmesos.flags import NONE, value_text
@@ -39,7 +43,7 @@ def own_values(model: Model) -> dict[str, Any]:
     return {
         name: value
         for name, value in _values(own.config).items()
-        if name in own.from_file or value != CLUSTER_FLAGS[name].default
+        if name in own.given or value != CLUSTER_FLAGS[name].default
     }
 
 
@@ -55,6 +59,9 @@ _NORMAL_FORMS: Mapping[str, Callable[[Any], str]] = {
     "container-image": lambda image: f"{image}:latest" if image == NONE else image,
     # If an option is repeated, etcd uses its last value.
     "etcd-option": lambda all_: shlex.join({option_name(o): o.lstrip("-") for o in all_}.values()),
+    "backup-public-key": lambda keys: ",".join(
+        sorted(public_keys(ClusterConfig(backup_public_key=keys)))
+    ),
     "backup-keep": lambda text: str(Keep.parse(text)),
 }
 """The one spelling of each setting that is stored as it was typed."""
@@ -62,82 +69,15 @@ _NORMAL_FORMS: Mapping[str, Callable[[Any], str]] = {
 
 def settings_version(model: Model) -> str:
     """Return a hash of all that decides which values a request for other settings changes."""
-    own = own_settings(model)
-    inputs = (
-        as_texts(values_in_effect(model)),
-        model.record.config is None,
-        as_texts(own_values(model)),
-        sorted(own.from_file.intersection(CLUSTER_FLAGS)),
-    )
+    inputs = as_texts(values_in_effect(model)), as_texts(own_values(model))
     return hashlib.sha256(ascii(inputs).encode()).hexdigest()[:16]
 
 
-def overridden_safer_values(model: Model) -> dict[str, Any]:
-    """Return this scheduler's own values that are safer than the applied ones."""
-    if model.record.config is None:
-        return {}
-    applied = values_in_effect(model)
-    rules = dict(_IS_SAFER)
-    if model.settings.backups is not None:
-        rules |= _backup_rules(applied["backup-interval"])
-    return {
-        name: own
-        for name, own in own_values(model).items()
-        if name in rules and own != applied[name] and rules[name](own, applied[name])
-    }
+def ignored_values(model: Model) -> dict[str, str]:
+    """Return this scheduler's own values that differ from those in effect, as texts."""
+    in_effect, own = as_texts(values_in_effect(model)), as_texts(own_values(model))
+    return {name: text for name, text in own.items() if text != in_effect[name]}
 
 
 def _values(config: ClusterConfig) -> dict[str, Any]:
     return {name: getattr(config, flag.key) for name, flag in CLUSTER_FLAGS.items()}
-
-
-def _is_more_often(own: float, applied: float) -> bool:
-    """Compare two intervals, of which 0 means never."""
-    return 0 < own < applied or not applied
-
-
-def _has_more_constraints(own: tuple[str, ...], applied: tuple[str, ...]) -> bool:
-    own_rules, applied_rules = (
-        {str(rule) for text in texts for rule in constraints.parse(text)}
-        for texts in (own, applied)
-    )
-    return own_rules > applied_rules
-
-
-_Rules = Mapping[str, Callable[[Any, Any], bool]]
-_IS_SAFER: _Rules = {
-    "cluster-size": operator.gt,
-    "failover-timeout-seconds": operator.gt,
-    "single-instance-per-slave": lambda own, _: own,
-    "constraints": _has_more_constraints,
-    "volume-size": lambda _, applied: not applied,
-    "auto-defrag": lambda own, _: not own,
-    "compare-interval": _is_more_often,
-    "plain-metrics": lambda own, _: not own,
-    "rolling-update": lambda _, applied: applied == "auto",
-    "allow-mixed-versions": lambda own, _: not own,
-    "auto-reseed": lambda own, _: not own,
-    "reseed-timeout": operator.gt,
-    "reseed-policy": lambda own, _: own == "proven",
-}
-"""Whether a scheduler's own value is safer than a different applied one.
-
-Settings such as the member timeout are missing, because neither direction is safer.
-"""
-
-
-def _backup_rules(interval: float) -> _Rules:
-    """Return the rules that need a backup target.  `interval` is the time between backups."""
-
-    def keeps_more(own: str, applied: str) -> bool:
-        own_retention = Retention(Keep.parse(own), interval)
-        return not Retention(Keep.parse(applied), interval).keeps_as_much_as(own_retention)
-
-    return {
-        "backup-interval": _is_more_often,
-        "change-log-interval": _is_more_often,
-        "backup-drill-interval": _is_more_often,
-        "backup-keep": keeps_more,
-        "restore-policy": lambda own, _: own == "manual",
-        "restore-older": lambda own, _: not own,
-    }

@@ -1,5 +1,6 @@
 """The command `cancel-restore`, which cancels the restore of a lost cluster."""
 
+from etcdmesos.cluster.observe.store import begin_rebuild
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
@@ -10,7 +11,6 @@ from etcdmesos.cluster.replies import (
 from etcdmesos.cluster.restore.decisions import RESTORE, Cancelled
 from etcdmesos.cluster.restore.starting import drop_pending_restore
 from etcdmesos.cluster.state.model import Context, Model
-from etcdmesos.cluster.state.record import Origin
 from etcdmesos.cluster.steps.decisions import decide
 
 
@@ -41,9 +41,9 @@ def handle_cancel_restore(context: Context) -> Context:
         context = decide(RESTORE, context, Cancelled())
     if not context.model.record.served:
         # Old members exist, or the request would have been refused.  They never served under this
-        # record, so theirs was lost.  `ESTABLISHED` keeps an empty cluster from replacing them.
-        answer = "cancelled the restore: now start the scheduler with -rebuild-record"
-        return reply_accepted(context.update_record(starts_from=Origin.ESTABLISHED), answer)
+        # record, so theirs was lost.
+        answer = "cancelled the restore: rebuilding the record from the members' data"
+        return reply_accepted(begin_rebuild(context), answer)
     answer = "cancelled the restore: the members restart as soon as their agents offer their data"
     if context.model.restore_view.pending is not None:
         context = drop_pending_restore(context)

@@ -54,13 +54,13 @@ def close_blocker(model: Model, now: float) -> Reason | None:
         return refusal(NO_CHANGE_LOG_MESSAGE)
     blocker = (
         gate.blocker(model, BeginClosing(), now)
-        or _data_blocker(model, now)
+        or data_blocker(model, now)
         or _change_log_blocker(model)
     )
     return refusal(f"the cluster cannot be closed now: {blocker}") if blocker else None
 
 
-def _data_blocker(model: Model, now: float) -> Reason | None:
+def data_blocker(model: Model, now: float) -> Reason | None:
     """Return which alarm, corruption or lack of space forbids making etcd read-only, or None."""
     members = model.record.members
     for alarm in assess(model, now).alarms:
@@ -166,10 +166,18 @@ def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
     """
     if force or model.settings.change_log_interval or not is_closed_to_writes(model):
         return None
+    if _has_no_mark(model):
+        return None
     return refusal(
         f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, "
         "or skip this with reopen -force"
     )
+
+
+def _has_no_mark(model: Model) -> bool:
+    """Return whether writes were stopped for an uninstall, in a cluster without a change log."""
+    closure = model.record.closure
+    return bool(closure and closure.then_uninstall and not model.settings.change_log_interval)
 
 
 def handle_reopen(context: Context) -> Context:
@@ -180,6 +188,8 @@ def handle_reopen(context: Context) -> Context:
         return reply_refused(context, blocker)
     if model.record.closure is None:
         return reply_accepted(context, "nothing to do: the cluster is not closed")
+    if _has_no_mark(model):
+        return reply_accepted(decide(CLOSURE, context, ReopenForced()), "cancelled the uninstall")
     if force:
         answer = (
             f"allowing writes immediately; warning: {STALE_MARK_WARNING}; {TWO_CLUSTERS_WARNING}"

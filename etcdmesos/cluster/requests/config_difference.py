@@ -12,7 +12,6 @@ from etcdmesos.cluster.state.model import Model
 NO_CHANGES = "no value changes"
 _RESETS = "these are reset, because the file lacks them"
 _UNDOS = "these undo a later resize, config set or config unset"
-_FIRST_APPLIED = "all settings now come from the record, and outrank the schedulers' files"
 
 
 @frozen(kw_only=True)
@@ -39,9 +38,6 @@ class Difference:
     """All that a command changes in the settings."""
 
     changes: Sequence[Change]
-    was_applied: bool
-    is_applied: bool
-    """Whether the record has applied settings, before and after the command."""
 
     @classmethod
     def between(
@@ -61,15 +57,17 @@ class Difference:
             for name, new in as_texts(values_in_effect(after)).items()
             if new != old[name]
         ]
-        return cls(changes, before.record.config is not None, after.record.config is not None)
+        return cls(changes)
 
     @property
     def names(self) -> frozenset[str]:
         return frozenset(change.name for change in self.changes)
 
     def to_json(self) -> dict[str, Any]:
-        changed = bool(self.changes) or self.was_applied != self.is_applied
-        return {"changed": changed, "changes": [asdict(change) for change in self.changes]}
+        return {
+            "changed": bool(self.changes),
+            "changes": [asdict(change) for change in self.changes],
+        }
 
     def lines(self) -> Iterator[str]:
         """Yield a line for each change, and one for each heading."""
@@ -90,5 +88,3 @@ class Difference:
         yield from (group for group in groups.items() if group[1])
         if not self.changes:
             yield "", [NO_CHANGES]
-        if self.is_applied and not self.was_applied:
-            yield "", [_FIRST_APPLIED]

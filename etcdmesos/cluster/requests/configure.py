@@ -14,7 +14,6 @@ from etcdmesos.cluster.configuration import (
 from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import share_an_agent
-from etcdmesos.cluster.queries.protections import missing_flags, weaker_protections_warning
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.setting_values import settings_version
 from etcdmesos.cluster.reason import Code, Reason, refusal
@@ -25,6 +24,7 @@ from etcdmesos.cluster.replies import (
     reply_refused,
     request_blocker,
 )
+from etcdmesos.cluster.requests.config_costs import costs
 from etcdmesos.cluster.requests.config_difference import Difference
 from etcdmesos.cluster.rollout.running import (
     has_rollout_of_other_settings,
@@ -34,14 +34,12 @@ from etcdmesos.cluster.rollout.running import (
 from etcdmesos.cluster.state.events import (
     ApplyConfigAsked,
     ConfigAsked,
-    ResetConfigAsked,
     SetConfigAsked,
     UnsetConfigAsked,
 )
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import AddAttempts
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.cluster.status.configuration import overridden_safer_warning
 from etcdmesos.cluster.status.rollout import lockout_warnings
 from etcdmesos.statemachine.context import event_of
 
@@ -50,23 +48,13 @@ _CHANGED_MEANWHILE = refusal(
 )
 
 
-def handle_apply_config(context: Context) -> Context:
-    """Save the settings in the record, and put them into effect."""
-    return _change_settings(context, event_of(context, ConfigAsked))
-
-
-def handle_reset_config(context: Context) -> Context:
-    """Remove the applied settings from the record, and put this scheduler's own into effect."""
-    return _change_settings(context, event_of(context, ResetConfigAsked))
-
-
 def dry_run_of_config(model: Model, now: float, request: ConfigAsked) -> dict[str, Any]:
     """Describe what `request` would change."""
     after, difference = _result(model, request)
     fields = {**difference.to_json(), "version": settings_version(model)}
     if blocker := phase_blocker(model.phase, type(request)) or _blocker(model, after, request, now):
         return refused_dry_run(blocker, *difference.lines()) | fields | {"changed": False}
-    return {"refused": "", "lines": [*difference.lines(), *_consequences(after)], **fields}
+    return {"refused": "", "lines": [*difference.lines(), *_consequences(model, after)], **fields}
 
 
 def _result(before: Model, request: ConfigAsked) -> tuple[Model, Difference]:
@@ -78,15 +66,16 @@ def _result(before: Model, request: ConfigAsked) -> tuple[Model, Difference]:
         commanded |= difference.names
     else:
         file = request if isinstance(request, ApplyConfigAsked) else None
-        after = after_applying(before, file.settings if file else None)
+        after = after_applying(before, file.settings if file else own_settings(before).config)
         omitted = file.omitted if file else ()
         difference = Difference.between(before, after, omitted, commanded)
         commanded = commanded.intersection(omitted) - difference.names
     return evolve(after, record=with_set_by_command(after.record, commanded)), difference
 
 
-def _change_settings(context: Context, request: ConfigAsked) -> Context:
-    before = context.model
+def handle_config(context: Context) -> Context:
+    """Save the settings in the record, and put them into effect."""
+    before, request = context.model, event_of(context, ConfigAsked)
     after, difference = _result(before, request)
     if blocker := _blocker(before, after, request, context.now):
         return reply_refused(context, blocker)
@@ -94,10 +83,8 @@ def _change_settings(context: Context, request: ConfigAsked) -> Context:
     if after.settings != before.settings:
         context = select_settings(stop_rollout_of_other_settings(context))
         context = _reschedule(_place_again(context), before)
-    is_reset = after.record.config is None
-    done = "returned to the schedulers' own settings" if is_reset else "applied the settings"
-    details = "; ".join([*difference.phrases(), *_consequences(after)])
-    return reply_accepted(context, f"{done}: {details}", **difference.to_json())
+    details = "; ".join([*difference.phrases(), *_consequences(before, after)])
+    return reply_accepted(context, f"applied the settings: {details}", **difference.to_json())
 
 
 def _blocker(before: Model, after: Model, request: ConfigAsked, now: float) -> Reason | None:
@@ -120,7 +107,7 @@ def _blocker(before: Model, after: Model, request: ConfigAsked, now: float) -> R
     return quota_blocker(after) if new.quota_bytes < old.quota_bytes else None
 
 
-def _consequences(after: Model) -> Iterator[str]:
+def _consequences(before: Model, after: Model) -> Iterator[str]:
     """Yield what the operator has to do, or to know, once the settings have changed."""
     rollout = after.record.rollout
     rollout_continues = rollout is not None and not rollout.stop_reason
@@ -134,14 +121,7 @@ def _consequences(after: Model) -> Iterator[str]:
             RollingUpdate.OFF: f"-rolling-update=off will not update {members}",
         }[after.settings.rolling_update]
     yield from map(str, lockout_warnings(after))
-    if warning := weaker_protections_warning(after):
-        yield str(warning)
-    if overridden := overridden_safer_warning(after):
-        yield str(overridden)
-    # Only the backups' manifests carry protections through a loss of the record.
-    flags = " ".join(missing_flags(evolve(after, settings=own_settings(after))))
-    if flags and not warning and after.settings.backups is None:
-        yield f"there are no backups, so a lost record loses {flags} unless the files have it too"
+    yield from (f"warning: {cost}" for cost in costs(before, after))
 
 
 def _place_again(context: Context) -> Context:
@@ -152,13 +132,13 @@ def _place_again(context: Context) -> Context:
 
 
 def _reschedule(context: Context, before: Model) -> Context:
-    """Bring periodic work forward to the new intervals, and store any new protections."""
+    """Bring periodic work forward to the new intervals, and store the settings in a backup."""
     model, now = context.model, context.now
     if model.settings.compare_interval != before.settings.compare_interval:
         due_at = min(model.comparison.due_at, now + model.settings.compare_interval)
         context = context.update(comparison=evolve(model.comparison, due_at=due_at))
     # A new list of backups sets the time of the next one.  The check that follows takes a backup if
-    # the manifests lack a protection.
+    # its settings differ.
     return context.update(
         backups=evolve(model.backups, next_list_at=now),
         checks=evolve(model.checks, due_at=now, outdated=True),

@@ -1,6 +1,13 @@
 """The command `resize`, which changes the number of members."""
 
-from etcdmesos.cluster.configuration import resized, set_by_command, with_set_by_command
+from attrs import evolve
+
+from etcdmesos.cluster.configuration import (
+    after_applying,
+    set_by_command,
+    stored_config,
+    with_set_by_command,
+)
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
@@ -27,14 +34,14 @@ def handle_resize(context: Context) -> Context:
     size = event_of(context, e.ResizeAsked).size
     if blocker := request_blocker(model) or resize_blocker(size):
         return reply_refused(context, blocker)
+    record = after_applying(model, evolve(stored_config(model), cluster_size=size)).record
+    commanded = set_by_command(record) | {"cluster-size"}
+    context = context.update(record=with_set_by_command(record, commanded))
     if size == model.record.target_size:
         state = "already has" if _has_target_size(model) else "is already being resized to"
         return reply_accepted(context, f"nothing to do: the cluster {state} {size} members")
     change = "adding" if size > model.record.target_size else "removing"
-    answer = f"{change} members one by one, until there are {size}"
-    commanded = set_by_command(model.record) | {"cluster-size"}
-    record = with_set_by_command(resized(model.record, size), commanded)
-    return reply_accepted(context.update(record=record), answer)
+    return reply_accepted(context, f"{change} members one by one, until there are {size}")
 
 
 def resize_result(order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:

@@ -21,6 +21,7 @@ from etcdmesos.backups.source import (
 from etcdmesos.cluster.backups.change_log import restorable_windows
 from etcdmesos.cluster.backups.member_choice import member_to_back_up
 from etcdmesos.cluster.backups.undo import repeat_note, repeat_warning
+from etcdmesos.cluster.lost_record.plan import has_no_data_to_rebuild_from, leave_rebuild
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
@@ -90,6 +91,7 @@ _ROLLBACK_STEPS = (
 def _phase_blocker(model: Model, now: float) -> Reason | None:
     """Return why the chart refuses a restore without an undo backup, or None."""
     conditions = ["backup_may_replace_members"] if only_doubtful_data_is_left(model, now) else []
+    conditions += ["rebuild_lacks_data"] if has_no_data_to_rebuild_from(model, now) else []
     return phase_blocker(model.phase, RestoreAsked, *conditions)
 
 
@@ -135,6 +137,8 @@ def handle_restore(context: Context) -> Context:
     if isinstance(source, Reason):
         return reply_refused(context, source)
     allow_older = _allows_older_backup(context)
+    if model.rebuilding:
+        context = leave_rebuild(context)
     begun = request_restore(
         context, source, "the operator requested it", older=allow_older, by_operator=True
     )

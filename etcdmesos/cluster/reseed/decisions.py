@@ -15,7 +15,6 @@ from etcdmesos.cluster.queries.busy_members import copy_seconds, is_loading
 from etcdmesos.cluster.queries.recovery_attempt import recovery_report, seed_of, stopped_names
 from etcdmesos.cluster.queries.revisions import highest_revision, revision_bump
 from etcdmesos.cluster.queries.seed_candidates import Candidate, ranked_candidates
-from etcdmesos.cluster.queries.seed_notes import ABANDONED_SEEDS
 from etcdmesos.cluster.reseed.cutover import cut_over
 from etcdmesos.cluster.reseed.quorum_watch import clear_quorum_loss, reset_quorum_loss_timer
 from etcdmesos.cluster.safety import change_log
@@ -424,13 +423,13 @@ def discard_failed_seed(context: Context) -> Context:
 def _note_abandoned_seed(context: Context, reseed: Reseed) -> Context:
     """Save that the seed was given up, and forget whose data its member had when last seen."""
     record = context.model.record
-    generations = [*record.extensions.get(ABANDONED_SEEDS, ()), reseed.generation]
-    extensions = {**record.extensions, ABANDONED_SEEDS: generations[-MAX_RECOVERY_HISTORY:]}
+    generations = (*record.abandoned_seeds, reseed.generation)[-MAX_RECOVERY_HISTORY:]
     if seed := seed_of(record):
         context = context.update_task_view(
             seed.tasks[-1].id, copy_report=None, recovery_report=None
         )
-    return context.update_member_view(reseed.seed, latest=None).update_record(extensions=extensions)
+    context = context.update_member_view(reseed.seed, latest=None)
+    return context.update_record(abandoned_seeds=generations)
 
 
 def release_members(context: Context) -> Context:

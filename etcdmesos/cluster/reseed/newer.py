@@ -26,7 +26,6 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.reseed import LogSearch, ReseedStage, UnreadBackup
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.cluster.steps.decisions import decide
 from etcdmesos.cluster.steps.snapshot_download import backup_command_in_progress, max_snapshot_bytes
 from etcdmesos.statemachine.context import event_of
@@ -99,7 +98,7 @@ def _search_backup_target(context: Context, after: int) -> Context:
     cluster_id = context.model.record.cluster_id
     suspect_logs = context.model.record.suspect_logs
     # The search fails if the target lacks this backup, which is known to exist.
-    newest_backup = backup_notes_of(context.model.record).newest_backup
+    newest_backup = context.model.record.newest_backup
     return context.ask(
         c.FindStoredChanges(
             cluster_id=cluster_id, after=after, suspect_logs=suspect_logs, expected=newest_backup

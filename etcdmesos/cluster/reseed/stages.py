@@ -20,7 +20,6 @@ from etcdmesos.cluster.queries.members import (
     reachable_members,
 )
 from etcdmesos.cluster.queries.missing_data import is_searching_for_data
-from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum_loss import is_quorum_lost, majority_reachable
 from etcdmesos.cluster.queries.recovery_attempt import (
     command_failure,
@@ -280,7 +279,7 @@ def _wait_or_abandon(context: Context, reseed: Reseed, wait: Wait) -> Decision |
             # The search needs no timeout, because the agent stops a task that does not start.
             return NotYet()
     # If a serving cluster was stopped to restore a backup, waiting prolongs a needless outage.
-    extra_wait = 0.0 if reseed.cluster_was_serving else reseed_timeout(model)
+    extra_wait = 0.0 if reseed.cluster_was_serving else model.settings.reseed_timeout
     deadline = wait.until or _stage_deadline(model, _confirmation_timeout(model) + extra_wait)
     # Waiting does not remove these blockers.  If a newer copy of the data could not be used, the
     # next reseed tries it again.

@@ -22,7 +22,6 @@ from etcdmesos.cluster.queries.revisions import highest_revision
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.events import BackupDamaged
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.errors import BadUsage
 
 _OLDER_BACKUP_ADVICE = "; to restore an older one, name it, or run etcd-mesos-ctl restore -older"
@@ -78,7 +77,7 @@ def expected_backup(model: Model, source: Source) -> str:
     `CheckBackup` fails if the target lacks that backup, so that an incomplete listing cannot make
     an older backup pass for the latest.
     """
-    return backup_notes_of(model.record).newest_backup if source.is_own_latest else ""
+    return model.record.newest_backup if source.is_own_latest else ""
 
 
 def known_backup(model: Model, source: Source, *, is_rollback: bool = False) -> Manifest | None:

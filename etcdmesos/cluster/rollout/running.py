@@ -350,6 +350,8 @@ def _start_automatically(context: Context) -> Context:
     rollout = model.record.rollout
     if model.settings.rolling_update is not RollingUpdate.AUTO or model.phase != "healthy":
         return context
+    if model.record.settings_unknown_before:
+        return context  # After a rebuild, the members may have better settings than the flags.
     if rollout is not None:
         # Leave a running rollout alone, and do not repeat a stopped one with the same flags.
         current_goal = rollout_goal(model.record, configured_settings(model))

@@ -12,7 +12,6 @@ from etcdmesos.cluster.queries.expiry import (
     may_serve_unobserved,
 )
 from etcdmesos.cluster.queries.own_data import has_usable_data, volume_role_blocker
-from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.restart_config import artifacts_without_quorum, last_etcd_version
 from etcdmesos.cluster.reason import Code, Reason
@@ -103,7 +102,7 @@ def _is_still_restarting(model: Model, member: Member, now: float) -> bool:
     Mesos may delete a sandbox that has no task, so members restart one at a time.  If a member's
     agent fails during the restart, the others wait for -reseed-timeout.
     """
-    timeout = reseed_timeout(model)
+    timeout = model.settings.reseed_timeout
     restart = model.member_view(member.name).restart
     if model.is_being_killed(member) and not model.tasks[member.tasks[-1].id].unreachable:
         return True

@@ -88,7 +88,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, origin_in, origin_of
-from etcdmesos.backups.retention import Retention, expired_backup_names
+from etcdmesos.backups.retention import expired_backup_names
 from etcdmesos.cluster.queries import copies
 from etcdmesos.cluster.queries.agreement import all_voters_agree, members_disagree
 from etcdmesos.cluster.queries.alarms import CORRUPT
@@ -96,7 +96,7 @@ from etcdmesos.cluster.queries.closing_alarm import closing_alarm, is_closing_al
 from etcdmesos.cluster.queries.damage import has_damaged_data, is_given_up, keeps_last_copy_aside
 from etcdmesos.cluster.queries.expiry import expired_voters
 from etcdmesos.cluster.queries.health import assess, serves_every_write
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup, has_other_target
 from etcdmesos.cluster.queries.launch_config import (
     READS_ONLY_KEY,
     config_differences,
@@ -106,7 +106,6 @@ from etcdmesos.cluster.queries.leftovers import stop_is_overdue
 from etcdmesos.cluster.queries.members import down_reason, lost_tasks, statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.own_data import MAX_RESTARTS
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.readiness import readiness_blocker
 from etcdmesos.cluster.queries.recovery_attempt import active_restore, command_fields, seed_of
@@ -462,7 +461,7 @@ def _may_destroy_volume(model: Model, act: acts.DestroyVolume, now: float) -> Ve
 def _may_tear_down(model: Model, _act: acts.TearDown, _now: float) -> Verdict:
     """Grant a teardown unless an agent may return with our executor, which aborts the master."""
     sees_all_tasks = model.mesos.master_state is not None and not lost_tasks(model)
-    return _grant_if(model.framework_uninstalled or (model.record.uninstalling and sees_all_tasks))
+    return _grant_if(model.record.uninstalling and sees_all_tasks)
 
 
 def _may_delete_backup(model: Model, act: acts.DeleteOldBackup, now: float) -> Verdict:
@@ -478,7 +477,9 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     """Return the backups that are past their retention and no longer needed, oldest first."""
     settings = model.settings.backups
     catalogue = model.backups.catalogue
-    if settings is None or catalogue is None or describe_missing_backup(model):
+    if settings is None or catalogue is None:
+        return ()
+    if has_other_target(model) or describe_missing_backup(model):
         return ()
     # Keep the backups that undo a restore, hold a former member's data, are being
     # test-restored, or have the newest part of the change log.
@@ -486,38 +487,19 @@ def expired_backups(model: Model) -> tuple[str, ...]:
     needed |= {leftover.backup for leftover in model.record.leftovers}
     if (drilled := model.under_way(c.DrillBackup)) is not None:
         needed.add(drilled.manifest.name)
-    protections = effective_protections(model)
-    if protections.change_log_interval:
+    if model.settings.change_log_interval:
         needed |= copies.backups_holding_newest_log(model)
-    framework_hash = origin_of(model.record.installation_id)
-    return _deletable_backups(catalogue, settings, protections.retentions, framework_hash, needed)
+    expired = _past_retention(catalogue, settings, origin_of(model.record.installation_id))
+    return tuple(name for name in expired if name not in needed)
 
 
 @memoised
-def _deletable_backups(
-    catalogue: Catalogue,
-    settings: BackupSettings,
-    retentions: tuple[Retention, ...],
-    framework_hash: str,
-    needed: set[str],
-) -> tuple[str, ...]:
-    """Return the framework's backups that are not `needed` and that no retention keeps.
-
-    Two kinds of retention apply: this scheduler's flags, and the cluster's saved `retentions`.
-    """
-    own_backups = (b for b in catalogue.backups if origin_in(b.name) == framework_hash)
-    backup_size = next((backup.size for backup in own_backups), 0)
-
-    def expired_under(retention: Retention) -> tuple[str, ...]:
-        # A longer gap between two backups means that a clock jumped, or that none were taken.
-        max_gap = 2 * (retention.interval + settings.timeout_for_size(backup_size))
-        return expired_backup_names(
-            catalogue, retention.keep, framework_hash, max_gap, retention.interval
-        )
-
-    by_flags, *by_others = map(expired_under, dict.fromkeys((settings.retention, *retentions)))
-    deletable = set(by_flags).intersection(*by_others) - needed
-    return tuple(name for name in by_flags if name in deletable)
+def _past_retention(catalogue: Catalogue, settings: BackupSettings, origin: str) -> tuple[str, ...]:
+    """Return the backups of the framework `origin` that -backup-keep does not keep."""
+    size = next((b.size for b in catalogue.backups if origin_in(b.name) == origin), 0)
+    # A longer gap between two backups means that a clock jumped, or that none were taken.
+    max_gap = 2 * (settings.interval + settings.timeout_for_size(size))
+    return expired_backup_names(catalogue, settings.keep, origin, max_gap, settings.interval)
 
 
 _RULES: Mapping[type[Act], Callable[[Model, Any, float], Verdict]] = {
@@ -773,7 +755,7 @@ def delete_backup(context: Context, name: str) -> Context:
 
 
 def tear_down(context: Context) -> Context:
-    """Remove the framework from Mesos, or delete the record if the framework is already gone."""
+    """Remove the framework from Mesos."""
     if not allows(context.model, acts.TearDown(), context.now):
         return context
-    return context.ask(c.DeleteRecord() if context.model.framework_uninstalled else c.Teardown())
+    return context.ask(c.Teardown())

@@ -8,7 +8,6 @@ from etcdmesos.cluster.queries.missing_data import (
     just_found_no_data,
 )
 from etcdmesos.cluster.queries.own_data import data_may_reappear
-from etcdmesos.cluster.queries.protections import reseed_timeout
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.model import Model
@@ -24,7 +23,7 @@ def wait_for_data_search(model: Model, now: float, *, by_operator: bool = False)
     if looking := tuple(member.name for member in members if is_searching_for_data(model, member)):
         return Wait(Reason(Code.LOOKING_FOR_DATA, members=looking))
     offer_timeout = model.settings.elsewhere  # the usual wait for an offer from another agent
-    timeout = offer_timeout if by_operator else reseed_timeout(model)
+    timeout = offer_timeout if by_operator else model.settings.reseed_timeout
     deadlines: dict[str, float] = {}
     for member in members:
         # `data_gone` is the result of the last search, however old.  Only a fresh one is trusted.
@@ -60,7 +59,7 @@ def wait_for_remaining_disks(model: Model, now: float) -> Wait | None:
     An operator mounts the disks one by one.  A reseed from the first disk would replace a cluster
     that is about to be intact again.
     """
-    timeout = reseed_timeout(model)
+    timeout = model.settings.reseed_timeout
     until = model.member_returned_at + timeout
     members = model.record.members
     if any(data_may_reappear(model, m) and not m.data_gone for m in members):

@@ -2,9 +2,9 @@
 
 1. The record is new: no member has served, and none is launched.
 2. Its origin is `empty`.  The origin is saved with the first write of the record: -restore-from
-   makes it `backup`, -adopt `adopted`, and -rebuild-record `established`.  So does the sight of
-   another framework of this name with tasks.  It never becomes `empty` again, so a scheduler that
-   lacks the flag, or no longer sees those tasks, keeps waiting.  -uninstall deletes the record.
+   makes it `backup`, and -adopt `adopted`.  The command `rebuild` makes it `rebuilt`, and the sight
+   of another framework of this name with tasks `established`.  It never becomes `empty` again, so a
+   scheduler that lacks the flag, or no longer sees those tasks, keeps waiting.
 3. The master's state shows that no cluster of this name can be running: the master hides no
    frameworks, expects no agent to register again, and has no such framework with running tasks.
    No agent has the volumes of such a framework, even of a removed one, or may have them unseen.
@@ -39,8 +39,7 @@ from etcdmesos.cluster.safety.acts import Granted, Verdict, Wait
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Origin, Record
 from etcdmesos.cluster.state.restore import RestoreStage
-from etcdmesos.cluster.state.settings import RunMode, Settings
-from etcdmesos.cluster.state.target_notes import backup_notes_of, with_backup_notes
+from etcdmesos.cluster.state.settings import Settings
 
 FAILING_TARGET_SECONDS, SLOW_TARGET_SECONDS = 60.0, 300.0
 """-restore-from and -adopt wait this many seconds for the list of backups.
@@ -123,7 +122,7 @@ def earlier_backups_blocker(model: Model) -> Reason | None:
     if model.record.origin is not Origin.EMPTY:
         # The new cluster would get its data by -restore-from or -adopt.  The earlier one started
         # with the same flag, so using it again would lose the writes made since.
-        flag = backup_notes_of(model.record).origin_flag
+        flag = model.record.origin_flag
         return Reason(Code.ORIGIN_FLAG_USED, backups=",".join(names), flag=flag)
     missing_flag = "-backup-url" if model.settings.backups is None else ""
     return Reason(Code.EARLIER_CLUSTER_HAS_BACKUPS, backups=",".join(names), flag=missing_flag)
@@ -158,7 +157,7 @@ def unended_backups(model: Model) -> tuple[str, ...]:
 def _is_about_to_start_cluster(model: Model) -> bool:
     """Return whether a bootstrap, -restore-from or -adopt has yet to create the cluster."""
     record = model.record
-    if record.origin is Origin.ESTABLISHED:
+    if record.origin in (Origin.ESTABLISHED, Origin.REBUILT):
         return False
     not_started = is_new(record) and (record.restore is None or _restores_by_flag(record))
     return not_started or origin_flag_pending(model)
@@ -171,7 +170,7 @@ def _used_same_origin_flag(model: Model, backup: Manifest, listed_id_hashes: set
     identifies the frameworks that have backups at this cluster's target.
     """
     if backup.origin_flags:
-        current_flag = backup_notes_of(model.record).origin_flag
+        current_flag = model.record.origin_flag
         return current_flag in backup.origin_flags
     # Earlier versions stored only the name of the restored backup, and no -restore-at (`at`).
     source = model.settings.restore.source
@@ -212,21 +211,20 @@ def wait_for_backup_list(model: Model, now: float) -> Wait | None:
 
 
 def with_origin(record: Record, settings: Settings) -> Record:
-    """Return `record` with the source of its data: -rebuild-record, -adopt or -restore-from.
+    """Return `record` with the source of its data: -adopt or -restore-from.
 
     Only a record that has no cluster yet is changed.  The saved source keeps a later scheduler
     without the flag from bootstrapping an empty cluster.
     """
-    if is_new(record) and settings.origin_flag not in ("", backup_notes_of(record).origin_flag):
+    if not is_new(record) or record.awaits_rebuild:
+        return record
+    if settings.origin_flag not in ("", record.origin_flag):
         # -restore-from or -adopt (the origin flag) is new or has changed.  Backups of clusters that
         # used the previous flag (`unended_backups`) no longer block the start.  The flag is saved
         # only for comparison with backups, so it is not needed if they are off.
         flag = settings.origin_flag if settings.backups else ""
-        record = with_backup_notes(evolve(record, unended_backups=()), origin_flag=flag)
-    if is_new(record) and settings.run_mode is RunMode.REBUILD:
-        # The cluster exists already.  A restore that has no member yet gives way to its data.
-        return evolve(record, starts_from=Origin.ESTABLISHED, restore=None)
-    if not is_new(record) or record.restore is not None:
+        record = evolve(record, unended_backups=(), origin_flag=flag)
+    if record.restore is not None:
         return record
     if settings.adopt:
         return evolve(record, starts_from=Origin.ADOPTED)

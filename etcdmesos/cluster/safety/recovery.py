@@ -42,7 +42,6 @@ from etcdmesos.cluster.queries.own_data import (
     restart_shortage_kind,
     start_blocked_until,
 )
-from etcdmesos.cluster.queries.protections import effective_protections, reseed_timeout
 from etcdmesos.cluster.queries.quorum import (
     Configuration,
     has_quorum,
@@ -77,7 +76,6 @@ from etcdmesos.cluster.safety.seed_choice import (
 from etcdmesos.cluster.state.model import Model, QuorumWatch
 from etcdmesos.cluster.state.placement import ShortageKind
 from etcdmesos.cluster.state.record import Member
-from etcdmesos.cluster.state.target_notes import backup_notes_of
 from etcdmesos.protocol.member_spec import Down
 from etcdmesos.protocol.orders import Seed
 from etcdmesos.statemachine.asking import exponential_backoff
@@ -155,7 +153,7 @@ def _is_retried_in_vain(model: Model, member: Member) -> bool:
 
 def _needs_operator(model: Model) -> bool:
     """Return whether only the operator may reseed.  Recalled members have that consent already."""
-    return effective_protections(model).manual_reseed and not _has_recalled_members(model)
+    return not model.settings.auto_reseed and not _has_recalled_members(model)
 
 
 def _has_recalled_members(model: Model) -> bool:
@@ -169,19 +167,19 @@ def _may_recall_former_members(model: Model, since: float, now: float) -> Verdic
     """
     if blocker := _intact_data_blocker(model, now, "reseed") or deactivated_agents_blocker(model):
         return Wait(blocker)
-    former, policy = former_survivors(model), effective_protections(model)
+    former, policy = former_survivors(model), model.settings
     best = former[0]
     bump = sum(r.bump for r in model.record.recoveries if r.generation == model.record.generation)
     lacks_writes = highest_revision(model) > min(best.shared_revision, best.revision) + bump
     reachable = frozenset(member.name for member in reachable_members(model))
     may_lose_writes = model.settings.restore.automatic and all_members_exited(model, reachable)
-    if policy.manual_reseed or (lacks_writes and not may_lose_writes):
+    if not policy.auto_reseed or (lacks_writes and not may_lose_writes):
         names = tuple(sorted(leftover.name for leftover in former))
         return Wait(Reason(Code.ONLY_FORMER_MEMBERS_LEFT, members=names, revision=best.revision))
     rivals = may_still_serve(possible_voter_sets(model.record), dead_names(model), held=reachable)
     if not rivals and (wait := _wait_without_limit(model, now)):
         return wait
-    return _grant_after_timeout(model, rivals, since, now, allow_unproven=not policy.proven_reseed)
+    return _grant_after_timeout(model, rivals, since, now, allow_unproven=not policy.needs_proof)
 
 
 def _unsuitable_survivors_blocker(model: Model) -> Reason | None:
@@ -225,7 +223,7 @@ def _unreadable_copy_blocker(model: Model) -> Reason | None:
         backups_unreadable(model) and not change_log.was_kept_current(model)
     )
     # Only -reseed-policy=proven waits for newer data that merely might exist.
-    if target_may_be_newer and effective_protections(model).proven_reseed:
+    if target_may_be_newer and model.settings.needs_proof:
         cause = failed_log_read.failure if failed_log_read else describe_missing_backup(model)
         return Reason(Code.BACKUPS_UNREADABLE, said=cause)
     return None
@@ -267,7 +265,7 @@ def _wait_for_quorum_to_return(model: Model, watch: QuorumWatch, now: float) -> 
     deadlines = [just_lost.until] if just_lost and just_lost.until else []
     if watch.majority_reachable_since is not None:
         deadlines.append(
-            watch.majority_reachable_since + min(ELECTION_SECONDS, reseed_timeout(model))
+            watch.majority_reachable_since + min(ELECTION_SECONDS, model.settings.reseed_timeout)
         )
     until = max(deadlines, default=now)
     return Wait(Reason(Code.RESEED_TIMEOUT, left=until - now), until) if now < until else None
@@ -280,7 +278,7 @@ def _unknown_policy_blocker(model: Model) -> Reason | None:
     copy of its policy.  Return None once they have been read, or if there is no backup target.
     """
     view = model.backups
-    if model.settings.backups is None or not backup_notes_of(model.record).backups_unknown:
+    if model.settings.backups is None or not model.record.backups_unknown:
         return None
     if backups_unreadable(model):
         return Reason(Code.BACKUPS_UNREADABLE, said=describe_missing_backup(model) or view.failure)
@@ -293,7 +291,7 @@ def _reseed_timeout_verdict(model: Model, since: float, now: float) -> Verdict:
     Such voters could serve as a second cluster.  -reseed-policy says whether that must be ruled out
     by proof, or whether -reseed-timeout after `since` is enough.
     """
-    allow_unproven = not effective_protections(model).proven_reseed
+    allow_unproven = not model.settings.needs_proof
     voter_sets = possible_voter_sets(model.record)
     dead = dead_names(model)
     # Each `quorum_impossible` asks: are too few voters left without the `dead` and `held` ones?
@@ -339,7 +337,7 @@ def _timeout_with_load_time(model: Model) -> float:
     A reseed would stop those members, only to load the same data again.
     """
     loading = [member for member in model.record.members if is_loading(model, member)]
-    timeout = reseed_timeout(model)
+    timeout = model.settings.reseed_timeout
     if _would_complete_quorum(model, loading, possible_voter_sets(model.record)):
         # A member that was restarted to avoid this reseed has its own estimate of the load time.
         estimates = (model.member_view(m.name).intact_restart_seconds for m in loading)
@@ -444,13 +442,12 @@ def may_stop_old_cluster(model: Model) -> Verdict:
     automatic = not (reseed.by_operator or reseed.cluster_was_serving)
     # Check the policy again.  If the record was outdated when the reseed began, the backups'
     # manifests may have shown a stricter policy since then.
-    policy = effective_protections(model)
     if automatic and _needs_operator(model):
         return Wait(Reason(Code.AUTO_RESEED_DISABLED))
     if automatic and (intact := _majority_to_restart(model)):
         return Wait(Reason(Code.MAJORITY_INTACT, members=intact))
     risk_accepted_at_start = reseed.allow_unproven
-    proof_required = not risk_accepted_at_start or (automatic and policy.proven_reseed)
+    proof_required = not risk_accepted_at_start or (automatic and model.settings.needs_proof)
     return _second_cluster_verdict(model, reseed.failed_seeds, proof_required=proof_required)
 
 
@@ -543,7 +540,7 @@ def _may_discard_absent_seed(model: Model, act: DiscardSeed, now: float) -> Verd
         return Granted(may_have_writes)  # restarting it on its data keeps failing
     if restart_shortage_kind(model, seed) in (ShortageKind.CAPACITY, ShortageKind.ADDRESS):
         return Wait(may_have_writes)  # no timeout, as its data is on a reachable agent
-    if effective_protections(model).proven_reseed:
+    if model.settings.needs_proof:
         return Wait(Reason(Code.SEED_MAY_HAVE_WRITES, member=seed.name, arguments=seed.name))
     return verdict_by_policy(model, may_have_writes, act.since, now)
 

@@ -8,14 +8,13 @@ from collections.abc import Iterator, Sequence
 
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.queries import copies
-from etcdmesos.cluster.queries.known_backups import describe_missing_backup, restore_advice
+from etcdmesos.cluster.queries.known_backups import (
+    describe_missing_backup,
+    has_other_target,
+    restore_advice,
+)
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES, last_report, reachable_members
 from etcdmesos.cluster.queries.own_data import exited_with_data
-from etcdmesos.cluster.queries.protections import (
-    backup_flags_blocker,
-    effective_protections,
-    reseed_timeout,
-)
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of
 from etcdmesos.cluster.reason import Code, Reason
@@ -326,9 +325,9 @@ def verdict_by_policy(model: Model, reason: Reason, since: float, now: float) ->
     The policy `proven` waits without a deadline.  Otherwise the wait ends -reseed-timeout after
     `since`.  `reason` says where that data is.
     """
-    if effective_protections(model).proven_reseed:
+    if model.settings.needs_proof:
         return Wait(reason)
-    until = since + reseed_timeout(model)
+    until = since + model.settings.reseed_timeout
     return Wait(reason, until) if now < until else Granted(reason)
 
 
@@ -337,9 +336,9 @@ def wait_for_unread_backups(model: Model, since: float, now: float) -> Wait | No
 
     The backups may have the newest data.  -reseed-policy says how long to wait from `since`.
     """
-    blocker = backup_flags_blocker(model)
-    if blocker is None:
+    if not has_other_target(model):
         return None
+    blocker = Reason(Code.BACKUPS_NOT_CONFIGURED, flags=str(model.record.backup_target))
     verdict = verdict_by_policy(model, blocker, since, now)
     return verdict if isinstance(verdict, Wait) else None
 
@@ -368,11 +367,11 @@ def wait_for_members_away(
 
     With -reseed-policy=timeout, each gets only -reseed-timeout from its loss.
     """
-    if away and effective_protections(model).proven_reseed:
+    if away and model.settings.needs_proof:
         names = tuple(member.name for member in away)
         hosts = tuple(dict.fromkeys(member.hostname or member.host for member in away))
         return Wait(Reason(Code.COPY_AWAY, members=names, hosts=hosts, command=command))
-    timeout = reseed_timeout(model)
+    timeout = model.settings.reseed_timeout
     deadlines = {
         member.name: lost_at + timeout
         for member in away

@@ -1,14 +1,9 @@
 """What the scheduler knows of agents' registrations, and of the operations that it has sent."""
 
-from collections.abc import Iterable
+from attrs import frozen
 
-from attrs import asdict, evolve, frozen
-
-from etcdmesos.cluster.state.record import Record
 from etcdmesos.mesos.machines import ListedAgent
 from etcdmesos.mesos.operations import REFUSED, UNKNOWN, OperationStatus
-
-_KEY = "operations"
 
 
 @frozen(kw_only=True)
@@ -37,15 +32,3 @@ class OpenOperation:
     def is_undone_by(self, status: OperationStatus) -> bool:
         """Return whether `status` says that the operation has no effect.  The first result wins."""
         return status.id == self.id and status.state in (*REFUSED, *UNKNOWN) and not self.applied
-
-
-def open_operations(record: Record) -> list[OpenOperation]:
-    """Return the open operations in the order in which they were sent."""
-    return [OpenOperation(**fields) for fields in record.extensions.get(_KEY, ())]
-
-
-def with_open_operations(record: Record, operations: Iterable[OpenOperation]) -> Record:
-    extensions = {**record.extensions, _KEY: list(map(asdict, operations))}
-    if not extensions[_KEY]:
-        del extensions[_KEY]
-    return record if extensions == record.extensions else evolve(record, extensions=extensions)

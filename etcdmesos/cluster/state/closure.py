@@ -27,6 +27,8 @@ class Closure:
     """The closure began at this Unix time."""
     revision: int = 0
     """The cluster stopped at this revision.  The value is 0 until writes have stopped."""
+    then_uninstall: bool = False
+    """Whether the cluster is uninstalled once the backup target has every write."""
 
     @property
     def closed_revision(self) -> int:

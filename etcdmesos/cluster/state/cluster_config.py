@@ -1,7 +1,7 @@
 """The flags that belong to a cluster, and not to one scheduler's machine.
 
-Each scheduler has its own values until `etcd-mesos-ctl config apply` stores one set in the record.
-Field names are keys of the stored JSON, so they cannot be renamed.
+A scheduler's own values create the cluster.  From then on they are in the record, and only commands
+change them.  Field names are keys of the stored JSON, so they cannot be renamed.
 """
 
 from typing import Any, Literal
@@ -53,15 +53,22 @@ def _retention(text: str) -> str:
     return text
 
 
+def _public_keys(text: str) -> str:
+    """Return `text`, unless it has a private key, which must not be sent or shown."""
+    if "AGE-SECRET-KEY" in text.upper():
+        raise ValueError("is a private key: use the public key, which age-keygen -y FILE prints")
+    return text
+
+
 @frozen(kw_only=True, slots=False)
 class ClusterConfig:
     """Times are in seconds, and sizes in MiB.  `SchedulerConfig` checks the limits."""
 
     # fmt: off
     cluster_size: int | None = f.setting(f.whole_number, None,
-        "number of members, 1 to 7, preferably odd; another value resizes the cluster, or status "
-        "says why not", unset=str(DEFAULT_SIZE), limit=_SIZE_LIMIT)
-    """None gives a new cluster DEFAULT_SIZE members, and leaves an existing one as it is."""
+        "number of members, 1 to 7, preferably odd; a larger value grows a cluster whose size no "
+        "command has set", unset=str(DEFAULT_SIZE), limit=_SIZE_LIMIT)
+    """None gives a new cluster DEFAULT_SIZE members.  In a record, no command has set the size."""
 
     # Mesos
     mesos_offer_refuse_seconds: float = f.setting(f.duration, 15.0,
@@ -156,6 +163,8 @@ class ClusterConfig:
         "what stays restorable: the period that a number of scheduled backups cover (48), an age "
         "(7d), or one backup per period (hourly=24, daily=7, weekly=4, monthly=12); a list such "
         "as 48,daily=7 keeps what any entry keeps", needs="backup-url")
+    backup_public_key: tuple[str, ...] = f.setting(_public_keys, (),
+        "encrypt new backups with this age public key (age1…)", repeatable=True, needs="backup-url")
     restore_policy: Literal["auto", "manual"] = f.setting(f.text, "manual",
         "what to do when all members are dead: restore the newest backup (auto), or wait for "
         "etcd-mesos-ctl restore (manual)")
@@ -187,6 +196,12 @@ def etcd_options(config: ClusterConfig) -> EtcdOptions:
         config.sandbox_disk_limit,
         config.volume_size,
     )
+
+
+def public_keys(config: ClusterConfig) -> tuple[str, ...]:
+    """Return each of the backups' public keys once, in age's own spelling."""
+    keys = (key.strip().lower() for text in config.backup_public_key for key in text.split(","))
+    return tuple(dict.fromkeys(key for key in keys if key != f.NONE))
 
 
 def placement_constraints(config: ClusterConfig) -> tuple[constraints.Constraint, ...]:

@@ -12,7 +12,7 @@ import attrs
 import cattrs
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
-from etcdmesos.cluster.state.cluster_config import ClusterConfig
+from etcdmesos.cluster.state.cluster_config import WEEK, ClusterConfig
 from etcdmesos.cluster.state.record import SCHEMA, Record
 from etcdmesos.errors import RecordTooNew, RecordUnreadable
 from etcdmesos.mesos import json_text
@@ -42,13 +42,10 @@ _converter.register_unstructure_hook_factory(
 _converter.register_structure_hook_factory(
     attrs.has, lambda kind: make_dict_structure_fn(kind, _converter, **_overrides(kind))
 )
-# Applied settings omit their defaults, so that a better default reaches existing clusters.
+# The settings omit their defaults, so that a better default reaches existing clusters.
 _converter.register_unstructure_hook(
     ClusterConfig, make_dict_unstructure_fn(ClusterConfig, _converter, _cattrs_omit_if_default=True)
 )
-
-STORED_DEFAULTS = "stored_defaults"
-"""Marks, in `extensions`, a loaded record whose applied settings include defaults."""
 
 
 def encode(record: Record) -> bytes:
@@ -75,14 +72,11 @@ def decode(data: bytes) -> Record:
             raise RecordTooNew(f"{message}: run the version that wrote it, or a newer one")
         raise RecordUnreadable(message)
     try:
-        record = _converter.structure(migrated(raw, SCHEMA), Record)
+        return _converter.structure(migrated(raw, SCHEMA), Record)
     except Exception as error:
         # cattrs raises an ExceptionGroup with errors of any type.  All make the record unusable.
         detail = "; ".join(cattrs.transform_error(error))
         raise RecordUnreadable(f"the stored record is damaged: {detail}") from error
-    if record.config and _converter.unstructure(record.config).keys() != raw["config"].keys():
-        return attrs.evolve(record, extensions={**record.extensions, STORED_DEFAULTS: True})
-    return record
 
 
 # Each migration takes the JSON of schema n, and returns that of schema n + 1 without changing its
@@ -208,6 +202,41 @@ def _migrate_from_6(stored: Stored) -> Stored:
     return stored
 
 
+_FORMER_EXTENSIONS = (
+    "role", "origin_flag", "abandoned_seeds", "operations", "newest_backup", "backups_unknown",
+)  # fmt: skip
+_FORMER_DEFAULTS = {"reseed_policy": "timeout", "failover_timeout_seconds": WEEK}
+
+
+def _migrate_from_7(stored: Stored) -> Stored:
+    """Migrate from schema 7, which had protections, a list of sizes, and facts in `extensions`."""
+    record, extensions = dict(stored), dict(stored.get("extensions", {}))
+    record |= {key: extensions.pop(key) for key in _FORMER_EXTENSIONS if key in extensions}
+    extensions.pop("protections_acknowledged_at", None)
+    extensions.pop("stored_defaults", None)
+    protections = dict(record.get("protections", {"keys_unknown": True}))
+    url, endpoint = protections.pop("target", ""), protections.pop("s3_endpoint", "")
+    if url:
+        record["backup_target"] = {"url": url, "s3_endpoint": endpoint}
+    if protections.pop("keys_unknown", False) and record.get("served"):
+        record["settings_unknown_before"] = record.get("generation", 0) + 1
+    size, sizes = record["target_size"], record.pop("sizes_given", ())
+    config, commanded = record.get("config"), extensions.get("set_by_command", ())
+    # No flag could resize a cluster with applied settings, or undo a `resize`.
+    protections["has_fixed_size"] = config is not None or bool(
+        sizes and {sizes[-1], max(sizes)} != {size}
+    )
+    protections["former_defaults"] = [
+        key
+        for key, value in _FORMER_DEFAULTS.items()
+        if config and config.get(key) == value and key.replace("_", "-") not in commanded
+    ]
+    is_new = not (record.get("served") or record.get("members") or record.get("restore"))
+    if is_new and record.get("leftovers") and record.get("starts_from") == "established":
+        record["starts_from"] = "rebuilt"
+    return record | {"extensions": extensions, "protections": protections}
+
+
 MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
     1: _migrate_from_1,
     2: _migrate_from_2,
@@ -215,6 +244,7 @@ MIGRATIONS: Mapping[int, Callable[[Stored], Stored]] = {
     4: _migrate_from_4,
     5: _migrate_from_5,
     6: _migrate_from_6,
+    7: _migrate_from_7,
 }
 
 

@@ -524,6 +524,15 @@ class UninstallAsked(OperatorAsked):
     """Uninstall the cluster of this name: kill its tasks and remove its framework."""
 
     cluster: str
+    without_backup: bool = False
+
+
+@frozen(kw_only=True)
+class RebuildAsked(OperatorAsked):
+    """Rebuild the record.  `without` names the members whose data need not be read for that."""
+
+    force: bool = False
+    without: tuple[str, ...] = ()
 
 
 @frozen(kw_only=True)
@@ -536,7 +545,7 @@ class PauseAsked(OperatorAsked):
 
 @frozen(kw_only=True)
 class AcknowledgeAsked(OperatorAsked):
-    """The operator accepts a finding: a possible loss of writes, or weaker protections."""
+    """The operator accepts a finding: a possible loss of writes, or another backup target."""
 
     finding: str = "data_loss"
 
@@ -579,7 +588,7 @@ class UnsetConfigAsked(ConfigAsked):
 
 @frozen(kw_only=True)
 class ResetConfigAsked(ConfigAsked):
-    """Remove the applied settings, so that the active scheduler's own apply again."""
+    """Store the settings that the active scheduler was started with."""
 
 
 @frozen(kw_only=True)

@@ -66,8 +66,6 @@ class Leadership:
     """The name of the scheduler that leads, while this one stands by."""
     reason: str = ""
     """Why this scheduler does not lead."""
-    stood_by: bool = False
-    """Whether this process has seen another scheduler lead."""
     epoch: int = 0
     """The epoch that this process has claimed in the record, or 0 before its first claim.
 
@@ -84,9 +82,7 @@ class StoreLink:
     read_is_stale: bool = False
     """Whether the read in progress began before this scheduler led, and so may be out of date."""
     unreadable: bool = False
-    """Whether the stored record is unreadable, and the operator has allowed putting it aside."""
-    rebuilding: bool = False
-    """Whether there is no usable record, and the operator has allowed rebuilding it."""
+    """Whether the stored record is damaged."""
     next_load_at: float = 0.0
     """When to read the record next."""
     reason: str = ""
@@ -327,10 +323,7 @@ class ReseedView:
 
 @frozen(kw_only=True)
 class OperatorTask:
-    """The progress of a one-time task: -uninstall, -forget-cluster or -rebuild-record.
-
-    The operator can also request the first two through the admin API.
-    """
+    """The progress of `uninstall`, `forget` or `rebuild`."""
 
     failure: str = ""
     """Why the last attempt failed."""
@@ -342,6 +335,10 @@ class OperatorTask:
     """When `members_read` last changed."""
     forget_requested: bool = False
     """Whether the operator has asked for the record to be put aside."""
+    rebuild_requested: bool = False
+    """Whether the record is to be put aside, and then rebuilt."""
+    given_up: frozenset[str] = frozenset()
+    """The unread copies that the operator lets a rebuild continue without."""
 
 
 @frozen(kw_only=True)
@@ -471,6 +468,11 @@ class Model(Stateful):
     def may_change_record(self) -> bool:
         """Return whether this scheduler may change the record: it leads, and has loaded it."""
         return self.leadership.held and self.store.loaded
+
+    @property
+    def rebuilding(self) -> bool:
+        """Return whether there is no usable record, and the operator has asked to rebuild it."""
+        return self.operator_task.rebuild_requested or self.record.awaits_rebuild
 
     @property
     def framework_uninstalled(self) -> bool:

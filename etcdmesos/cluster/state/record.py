@@ -11,17 +11,19 @@ from typing import Any
 from attrs import evolve, field, frozen
 
 from etcdmesos.backups.suspect import SuspectLog
+from etcdmesos.cluster.state.agents import OpenOperation
 from etcdmesos.cluster.state.closure import Closure
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.migration import ExternalUrls, Move, MoveStage, RemovedExternalMember
-from etcdmesos.cluster.state.protections import UNPROTECTED, Protections
 from etcdmesos.cluster.state.reseed import CompletedReseed, Reseed
 from etcdmesos.cluster.state.restore import CompletedRestore, Restore
+from etcdmesos.cluster.state.settings import BackupTarget
+from etcdmesos.cluster.state.upgrade import Protections
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.mesos.resources import Claim
 from etcdmesos.mesos.tasks import TaskState
 
-SCHEMA = 7
+SCHEMA = 8
 MAX_RECOVERY_HISTORY = 10
 """The record keeps this many successful reseeds, and as many restores."""
 
@@ -57,6 +59,8 @@ class Origin(enum.Enum):
     EMPTY = "empty"
     BACKUP = "backup"
     ADOPTED = "adopted"
+    REBUILT = "rebuilt"
+    """The operator has asked to rebuild the record from the members' data."""
     ESTABLISHED = "established"
     """The cluster has served, or a cluster of its name existed before this record."""
 
@@ -437,14 +441,14 @@ class Record:
     framework_id: str = ""
     first_framework_id: str = ""
     """The framework that the cluster began with, if Mesos has removed it; otherwise ""."""
+    role: str = "*"
+    """The role that the master has for the framework, or "" if that is unknown."""
     epoch: int = 0
     """Increases by one whenever a scheduler takes over."""
     sequence: int = 0
     """Increases by one with every save, and starts again in each epoch."""
     target_size: int
     """The number of members wanted."""
-    used_cluster_sizes: tuple[int, ...] = field(default=(), metadata={"stored_as": "sizes_given"})
-    """Every -cluster-size that has taken effect, with the latest one last."""
     generation: int = 0
     """The generation of the current cluster, or of the attempt to start one.
 
@@ -458,6 +462,8 @@ class Record:
     """Whether a member of this generation was ever seen serving, so that its data may matter."""
     starts_from: Origin = Origin.EMPTY
     """Where the data will come from, until a restore or a serving cluster determines `origin`."""
+    origin_flag: str = ""
+    """The -restore-from or -adopt with which the cluster begins or began, if it takes backups."""
     unended_backups: tuple[str, ...] = ()
     """The newest backup of each earlier cluster that never ended, while they block the
     bootstrap."""
@@ -489,6 +495,8 @@ class Record:
     """The last successful reseeds, oldest first."""
     reseed_count: int = 0
     """How many reseeds have ever succeeded."""
+    abandoned_seeds: tuple[int, ...] = ()
+    """The generations of the latest seeds that a reseed has given up."""
     restore: Restore | None = None
     """The restore that is in progress or was abandoned.  It prevents an empty bootstrap."""
     deferred_restore: Restore | None = None
@@ -505,6 +513,8 @@ class Record:
     )
     """The volumes of former members, in the order in which the members left."""
     doubtful_volumes: tuple[DoubtfulVolume, ...] = ()
+    operations: tuple[OpenOperation, ...] = ()
+    """The open operations on reservations and volumes, in the order in which they were sent."""
     leftovers: tuple[Leftover, ...] = ()
     """The former members whose data is kept, oldest first."""
     corrupt_removed: str = ""
@@ -523,6 +533,8 @@ class Record:
     """The external members that were removed recently, in the order in which they left."""
     uninstalling: bool = False
     """Whether the operator has asked to uninstall the cluster."""
+    uninstalled_by: tuple[str, ...] | None = None
+    """The CAs of the scheduler that has finished the uninstall, or None until then."""
     auto_compaction: str = ""
     """How long etcd keeps history, for its `--auto-compaction-retention`.
 
@@ -530,12 +542,19 @@ class Record:
     all members need the same one: the leader compacts for all of them.
     """
     config: ClusterConfig | None = None
-    """The applied settings, which outrank the schedulers' own; None if there are none."""
-    protections: Protections = UNPROTECTED
-    """The strongest protections of any active scheduler since an operator accepted weaker ones."""
+    """The cluster's settings.  None lets the active scheduler supply them, until it has served."""
+    settings_unknown_before: int = 0
+    """If set, the newest backup from before this generation has the real settings."""
+    protections: Protections | None = None
+    """What an earlier version has left, until the first takeover has upgraded the settings."""
+    backup_target: BackupTarget | None = None
+    """Where the cluster's backups are.  Only a command replaces it."""
+    newest_backup: str = ""
+    """The target is known to have this backup, which was taken with a quorum."""
+    backups_unknown: bool = False
+    """Whether the record was rebuilt, and the target has yet to show a backup of this cluster."""
     extensions: Mapping[str, Any] = field(default={}, hash=False)
-    """JSON values that later versions add.  A scheduler preserves the keys that it does not know,
-    so only what an older one may ignore belongs here."""
+    """JSON values whose loss does no harm.  A scheduler preserves keys that it does not know."""
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name, or None."""
@@ -641,6 +660,11 @@ class Record:
         if self.served:
             return Origin.ESTABLISHED
         return self.starts_from if self.restore is None else Origin.BACKUP
+
+    @property
+    def awaits_rebuild(self) -> bool:
+        """Return whether the operator has asked for a rebuild, which has found no members yet."""
+        return self.origin is Origin.REBUILT and not (self.members or self.uninstalling)
 
     @property
     def recoveries(self) -> list[CompletedReseed | CompletedRestore]:

@@ -21,6 +21,7 @@ from etcdmesos.cluster.state.cluster_config import (
     cluster_values,
     etcd_options,
     placement_constraints,
+    public_keys,
     reseed_timeout,
 )
 from etcdmesos.cluster.state.constraints import Constraint
@@ -31,6 +32,20 @@ MIN_TRANSFER_BYTES_PER_SECOND = 1024.0 * 1024.0
 """Timeouts assume that a backup target transfers at least this many bytes per second."""
 CUSTOM_TARGET = "custom"
 """What the status shows as the URL of a target that has none."""
+
+
+@frozen(kw_only=True)
+class BackupTarget:
+    """The address of a backup target.  It is only compared and shown, and never opened."""
+
+    url: str
+    s3_endpoint: str = ""
+
+    def __str__(self) -> str:
+        if self.url == CUSTOM_TARGET:
+            return "the custom backup target"
+        endpoint = self.s3_endpoint and f" -backup-s3-endpoint={self.s3_endpoint}"
+        return f"-backup-url={self.url}{endpoint}"
 
 
 @frozen(kw_only=True)
@@ -56,7 +71,6 @@ class BackupSettings:
     """The share of the interval by which clusters differ, so that they do not all back up at
     once."""
     keep: Keep = field(factory=lambda: Keep.parse(_DEFAULTS.backup_keep))
-    public_keys: tuple[str, ...] = ()
     drill_interval: float = 0.0
     """The time between two restore drills, or 0 for no drills."""
     change_log_interval: float = 0.0
@@ -134,18 +148,6 @@ PROBE_JITTER = 0.25
 """The value of `Settings.probe_jitter` for real clusters."""
 AUTO_COMPACTION = "1h"
 """Without compaction, steady writes would fill etcd's quota with history."""
-
-
-class RunMode(enum.Enum):
-    """What a scheduler was started for: to run a cluster, or for a one-time task."""
-
-    RUN = "run"
-    REBUILD = "rebuild"
-    """Like RUN, but a lost record is rebuilt from the cluster's tasks."""
-    UNINSTALL = "uninstall"
-    """End the cluster, its framework and its record."""
-    FORGET = "forget"
-    """Put aside the record of a cluster whose framework Mesos has removed."""
 
 
 class ReseedPolicy(enum.Enum):
@@ -252,15 +254,14 @@ class Settings:
 
     `with_config` derives other fields from them.
     """
-    from_file: frozenset[str] = frozenset()
-    """The names of the flags that this scheduler has read from its file."""
+    given: frozenset[str] = frozenset()
+    """The names of the flags that this scheduler was given, perhaps with their defaults."""
     adopt: tuple[str, ...] = ()
     """The client URLs of a running external cluster to adopt; empty for a new cluster."""
     adopt_accept: tuple[str, ...] = ()
     """The adoption blockers that the operator accepts, from `ADOPT_ACCEPT_VALUES`."""
     start_empty: tuple[str, ...] = ()
     """The newest backup of each earlier cluster whose data the operator has chosen to abandon."""
-    run_mode: RunMode = RunMode.RUN
     etcd_options: tuple[str, ...] = ()
     """Options for etcd, each as `--name=value`."""
     auto_compaction: str = ""
@@ -525,6 +526,25 @@ class Settings:
     def change_log_interval(self) -> float:
         """Return the seconds within which a write reaches the change log, or 0 without a log."""
         return self.backups.change_log_interval if self.backups is not None else 0.0
+
+    @property
+    def public_keys(self) -> tuple[str, ...]:
+        """Return the keys for which backups and the change log are encrypted."""
+        return public_keys(self.config)
+
+    @property
+    def needs_proof(self) -> bool:
+        """Return whether data that may be the newest is waited for, however long that takes."""
+        return self.reseed_policy is ReseedPolicy.PROVEN
+
+    @property
+    def backup_target(self) -> BackupTarget | None:
+        """Return where this scheduler stores backups, or None."""
+        if self.backups is None:
+            return None
+        url = self.backups.target
+        endpoint = self.backups.s3_endpoint.rstrip("/") if url.startswith("s3:") else ""
+        return BackupTarget(url=url, s3_endpoint=endpoint)
 
     @property
     def origin_flag(self) -> str:

@@ -27,8 +27,8 @@ reasons:
     off, or its agent was marked gone meanwhile,
     [run `etcd-mesos-ctl declare-dead`](guide/runbooks.md#members-that-mesos-has-lost-sight-of) for its member
   framework_removed: >-
-    All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Stop all
-    schedulers, and start one with `-rebuild-record` [before Mesos deletes the
+    All schedulers were down for longer than `-failover-timeout-seconds`, so Mesos killed the members.  Run
+    `etcd-mesos-ctl rebuild` [before Mesos deletes the
     sandboxes](guide/mesos.md#how-long-a-sandbox-is-kept).  It [restarts the members with their
     data](guide/mesos.md#recover-from-a-removed-framework).  Only if you do not need that data, [free the
     volumes](guide/mesos.md#clean-up-after-a-removed-framework)
@@ -40,13 +40,13 @@ reasons:
     data.  Add the flag that an earlier scheduler had, or else [rebuild the record](guide/runbooks.md#the-record-is-lost).
     The message also says how to start empty
   earlier_cluster_has_volumes: >-
-    The volumes may be newer than any backup.  Stop all schedulers, and start one with `-rebuild-record`, without
-    `-restore-from` or `-adopt`.  To give the data up instead, [free the
+    The volumes may be newer than any backup.  [Rebuild the record](guide/runbooks.md#the-record-is-lost) to use them.
+    To give the data up instead, [free the
     volumes](guide/mesos.md#clean-up-after-a-removed-framework) before you start a new cluster
   volume_owner_unknown: >-
     The volumes [name no cluster](guide/mesos.md#statically-reserved-agents), and the master has forgotten their
-    framework.  If they are this cluster's, [copy the newest data directory](guide/runbooks.md#the-record-is-lost).  Start
-    the scheduler without `-rebuild-record`, and with `-start-empty` as the message shows it
+    framework.  If they are this cluster's, [copy the newest data directory](guide/runbooks.md#the-record-is-lost).  Restart
+    the scheduler with `-start-empty` as the message shows it
   disks_may_be_newer: Copy the newest data directory, and [restore that](guide/runbooks.md#find-data-on-the-agents-disks) instead
   data_hidden: >-
     Add the permission to the [Mesos ACLs](guide/mesos.md#access-control-lists), and restart the masters
@@ -177,14 +177,13 @@ reasons:
     If you need those writes, copy the data from that path before you release it
   waiting_for_member_list, no_tasks_to_rebuild_from: >-
     Check `-cluster-name` and `-mesos-role`, and that the members' agents are running and reachable.  If no member's data
-    can return, restart the scheduler with [`-restore-from=latest`](guide/restoring.md) instead of `-rebuild-record`
+    can return, [restore a backup](guide/restoring.md)
   reading_copies: >-
     Start the members' agents and mount their disks.  Restart the scheduler to retry unreadable data now.
     Reactivate drained agents with the Mesos operator API's `REACTIVATE_AGENT`.
     If the agents have forgotten their volumes, [copy the data yourself](guide/runbooks.md#the-record-is-lost).
-    If no member's data can return, restart the scheduler with
-    `-restore-from=latest` instead of [`-rebuild-record`](guide/runbooks.md#the-record-is-lost).  If there is no backup
-    either, run it once with `-uninstall`, and then start empty
+    If no member's data can return, [restore a backup](guide/restoring.md).  If there is no backup
+    either, [uninstall the cluster](guide/operating.md#uninstall-a-cluster), and start empty
   unread_copies_need_consent, copies_outdated: >-
     Start the members' agents and mount their disks, so that [the rebuild](guide/runbooks.md#the-record-is-lost) can read
     every copy of the data
@@ -236,19 +235,17 @@ findings:
     do: >-
       Read `etcd-mesos-ctl incidents`, and tell the cluster's users.  If former members return, you can [recover the
       writes](guide/restoring.md#recover-lost-writes).  Run `etcd-mesos-ctl acknowledge` to clear the warning
-  protection:
-    means: The settings protect the data less than earlier ones did
+  backup_target:
+    reasons: backup_target_changed, backups_stopped
+    means: The active scheduler has another backup target than the cluster, or none
     do: >-
-      [Set the flags](guide/operating.md#change-settings) that the message names.  If the change is intended, run
-      `etcd-mesos-ctl acknowledge protection`.  See [protections](guide/operating.md#protections)
+      Restart the scheduler with the flags that the message names.  If you [moved the
+      backups](guide/backups.md#change-the-target), run `etcd-mesos-ctl acknowledge backup_target`
   configuration:
-    reasons: >-
-      members_outdated, rollout_requires_tls, rollout_disables_tls, member_misplaced, size_differs,
-      safer_value_overridden
+    reasons: members_outdated, rollout_requires_tls, rollout_disables_tls, member_misplaced, settings_differ
     means: What runs differs from what is configured
     do: >-
-      Read `etcd-mesos-ctl config show`.  If the settings are right, run the command in the message.  If they are
-      wrong, as after a takeover by a standby with an old file, [set the right
+      Read `etcd-mesos-ctl config show`.  Then run the command in the message, or [set the right
       values](guide/operating.md#change-settings)
   no_quorum:
     means: A majority of the members is lost or unreachable.  The others accept no writes, and no member can be replaced

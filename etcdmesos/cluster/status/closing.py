@@ -39,6 +39,8 @@ def closure_reason(model: Model, now: float) -> Reason | None:
         return None
     code = _STAGE_CODES[closure.stage]
     failure = _stage_failure(model, now)
+    if closure.then_uninstall and not closure.reopening:
+        return Reason(Code.SAVING_LAST_WRITES, said=failure, cluster=model.record.cluster_name)
     if closure.stage is ClosureStage.CLOSED:
         return Reason(code, revision=closure.revision, since=iso(closure.began), said=failure)
     if closure.stage is ClosureStage.STORING:
@@ -81,7 +83,10 @@ def _change_log_failure(model: Model, *, writes_were_stopped: bool, serving: boo
     """
     log = model.follower
     if not model.settings.change_log_interval:
-        return NO_CHANGE_LOG_MESSAGE
+        closure = model.record.closure
+        if not (closure and closure.then_uninstall and model.settings.backups):
+            return NO_CHANGE_LOG_MESSAGE
+        return f"the backup failed: {model.backups.failure}" if model.backups.failures else ""
     if log.store_failure:
         return f"the backup target is failing: {log.store_failure}"
     needs_backup = log.base is None or (writes_were_stopped and new_backup_reason(log))

@@ -4,12 +4,10 @@ import shlex
 from collections.abc import Iterator
 from typing import Any
 
-from etcdmesos.cluster.configuration import size_flag_applies
-from etcdmesos.cluster.queries.configured import own_settings
-from etcdmesos.cluster.queries.protections import weaker_protections_warning
+from etcdmesos.cluster.queries.known_backups import other_target_warning
 from etcdmesos.cluster.queries.setting_values import (
     as_texts,
-    overridden_safer_values,
+    ignored_values,
     own_values,
     settings_version,
     values_in_effect,
@@ -26,16 +24,17 @@ from etcdmesos.cluster.status.rollout import lockout_warnings
 def settings_report(model: Model, _now: float) -> dict[str, Any]:
     """Return the body of /v1/config."""
     own, values = as_texts(own_values(model)), as_texts(values_in_effect(model))
-    warnings = (*configuration_warnings(model), weaker_protections_warning(model))
+    warnings = (*configuration_warnings(model), other_target_warning(model))
+    applied = model.record.config is not None
     return {
         "cluster_name": model.record.cluster_name,
-        "applied": model.record.config is not None,
+        "applied": applied,
         "version": settings_version(model),
         "settings": [
             {
                 "name": name,
                 "value": value,
-                "source": _source(model, name, is_own=own.get(name) == value),
+                "source": "applied" if applied else "flag" if name in own else "default",
                 "overrides": own[name] if own.get(name, value) != value else "",
                 "needs_rollout": name in NEED_ROLLOUT,
             }
@@ -45,51 +44,22 @@ def settings_report(model: Model, _now: float) -> dict[str, Any]:
     }
 
 
-def overridden_flags_warning(model: Model) -> str:
-    """Name this scheduler's flags that the applied settings override, or return ""."""
-    if model.record.config is None:
-        return ""
-    own, values = as_texts(own_values(model)), as_texts(values_in_effect(model))
-    flags = ", ".join(f"-{name}" for name in own if own[name] != values[name])
-    remedy = "to change them, run etcd-mesos-ctl config set"
-    return flags and f"the applied settings override this scheduler's {flags}: {remedy}"
-
-
-def overridden_safer_warning(model: Model) -> Reason | None:
-    """Return a warning if this scheduler was started with safer values than the applied ones."""
-    arguments = [f"{n}={text}" for n, text in as_texts(overridden_safer_values(model)).items()]
-    return Reason(Code.SAFER_VALUE_OVERRIDDEN, flags=shlex.join(arguments)) if arguments else None
-
-
-def _source(model: Model, name: str, *, is_own: bool) -> str:
-    """Return where the value of a flag comes from.  `is_own` is whether this scheduler sets it."""
-    if model.record.config is not None:
-        return "applied"
-    if is_own:
-        return "file" if name in model.settings.from_file else "flag"
-    return "record" if name in ("cluster-size", "auto-compaction-retention") else "default"
+def ignored_settings_warning(model: Model) -> Reason | None:
+    """Return a warning if this scheduler was started with other values than the record has."""
+    if model.record.config is None or model.rebuilding:
+        return None
+    arguments = [f"{name}={text}" for name, text in ignored_values(model).items()]
+    return Reason(Code.SETTINGS_DIFFER, flags=shlex.join(arguments)) if arguments else None
 
 
 def configuration_warnings(model: Model) -> Iterator[Reason]:
     """Yield each difference between the settings and the cluster that needs an operator."""
-    if model.record.served and not model.store.rebuilding:
-        yield from _size_warnings(model)
-    if warning := overridden_safer_warning(model):
+    if warning := ignored_settings_warning(model):
         yield warning
     if model.availability.commits:  # members cannot be changed during an outage
         yield from _outdated_member_warnings(model)
         yield from lockout_warnings(model)
         yield from _spread_warnings(model)
-
-
-def _size_warnings(model: Model) -> Iterator[Reason]:
-    record, own = model.record, own_settings(model)
-    if record.config is None and own.cluster_size_given and own.cluster_size != record.target_size:
-        restart_helps = size_flag_applies(record, own.cluster_size, stood_by=False)
-        restart = "stop all schedulers and start this one first" if restart_helps else ""
-        yield Reason(
-            Code.SIZE_DIFFERS, given=own.cluster_size, size=record.target_size, said=restart
-        )
 
 
 def _spread_warnings(model: Model) -> Iterator[Reason]:
@@ -132,5 +102,5 @@ def _rollout_advice(model: Model) -> str:
         return "run etcd-mesos-ctl rollout resume" if rollout.paused else ""
     start = "run etcd-mesos-ctl rollout start"
     if model.settings.rolling_update is RollingUpdate.OFF:
-        return f"set -rolling-update=manual and {start}"
+        return f"run etcd-mesos-ctl config set rolling-update=manual, and {start}"
     return "" if rollout_blocker(model) else start

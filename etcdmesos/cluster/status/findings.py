@@ -34,12 +34,12 @@ from etcdmesos.cluster.queries.health import (
     probed_recently,
     progressing,
 )
+from etcdmesos.cluster.queries.known_backups import other_target_warning
 from etcdmesos.cluster.queries.members import statuses
 from etcdmesos.cluster.queries.memo import memoised
 from etcdmesos.cluster.queries.mixed_versions import mixed_versions_warning
 from etcdmesos.cluster.queries.open_files import open_file_warnings
 from etcdmesos.cluster.queries.own_data import missing_etcd_blocker, volume_role_blocker
-from etcdmesos.cluster.queries.protections import weaker_protections_warning
 from etcdmesos.cluster.queries.quorum import has_quorum, voters
 from etcdmesos.cluster.queries.quota import quota_blocker
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
@@ -129,7 +129,7 @@ class FindingKind(enum.Enum):
     LOST_WRITES = "lost_writes"
     MEMORY = "memory"
     DATA_LOSS = "data_loss"
-    PROTECTION = "protection"
+    BACKUP_TARGET = "backup_target"
     CONFIGURATION = "configuration"
 
 
@@ -557,12 +557,9 @@ def _raft_term_findings(model: Model, now: float) -> Iterator[Finding]:
 
 
 def _backup_findings(model: Model, now: float) -> Iterator[Finding]:
-    """Yield findings for backups, restore drills and the change log.
-
-    PROTECTION means that this scheduler's backup or reseed flags are weaker than earlier ones.
-    """
-    if (reason := weaker_protections_warning(model)) is not None:
-        yield _finding(FindingKind.PROTECTION, reason)
+    """Yield findings for backups, restore drills and the change log."""
+    if (reason := other_target_warning(model)) is not None:
+        yield _finding(FindingKind.BACKUP_TARGET, reason)
     if (reason := backup_check_problem(model)) is not None:
         yield _finding(FindingKind.BACKUP, reason)
     if (reason := backup_problem(model)) is not None:

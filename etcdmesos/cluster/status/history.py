@@ -121,16 +121,18 @@ def _repair_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
 
 
 def _rebuild_history(before: Model, after: Model) -> Iterator[HistoryEntry]:
-    """Yield a warning about the settings when a lost record has been rebuilt.
+    """Yield the size and the source of the settings when a lost record has been rebuilt."""
+    if before.record.awaits_rebuild and after.record.served:
+        reason = rebuilt_reason(after.record)
+        text, code = str(reason), str(reason.code)
+        yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
 
-    Nothing shows whether the lost record had applied settings, so every rebuild warns.
-    """
-    record = after.record
-    has_ended = before.store.rebuilding and not after.store.rebuilding
-    if has_ended and record.served and record.generation > before.record.generation:
-        code = Code.RECORD_REBUILT if record.config is None else Code.RECORD_REBUILT_WITH_SETTINGS
-        text = str(Reason(code, size=record.target_size))
-        yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=str(code))
+
+def rebuilt_reason(record: Record) -> Reason:
+    """Return the result of a rebuild."""
+    is_unknown = record.settings_unknown_before
+    code = Code.RECORD_REBUILT if is_unknown else Code.RECORD_REBUILT_WITH_SETTINGS
+    return Reason(code, size=record.target_size)
 
 
 def _lost_volume_history(before: Model, after: Model) -> Iterator[HistoryEntry]:

@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 
 from etcdmesos.cluster.migration.decisions import with_adopted_cluster
+from etcdmesos.cluster.queries.known_backups import other_target_warning
 from etcdmesos.cluster.queries.new_cluster import is_new
 from etcdmesos.cluster.queries.tls_mode import configured_tls_mode, launch_tls_mode
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.state.events import RecordLoaded
 from etcdmesos.cluster.state.model import Model
-from etcdmesos.cluster.state.settings import RunMode
-from etcdmesos.cluster.status.configuration import overridden_flags_warning
+from etcdmesos.cluster.status.configuration import ignored_settings_warning
 from etcdmesos.cluster.status.entry import HistoryEntry, HistoryKind
 from etcdmesos.etcd.members import FoundCluster
 from etcdmesos.statemachine.step import Event
@@ -21,8 +21,9 @@ def ignored_flag_history(event: Event, before: Model, after: Model) -> Iterator[
         kind = HistoryKind.RECORD if after.settings.adopt else HistoryKind.RESTORE
         for reason in ignored_origin_flags(after):
             yield HistoryEntry(kind=kind, text=str(reason), warning=True, reason=str(reason.code))
-        if text := overridden_flags_warning(after):
-            yield HistoryEntry(kind=HistoryKind.RECORD, text=text)
+        for reason in filter(None, (other_target_warning(after), ignored_settings_warning(after))):
+            text, code = str(reason), str(reason.code)
+            yield HistoryEntry(kind=HistoryKind.RECORD, text=text, warning=True, reason=code)
 
 
 def ignored_origin_flags(model: Model) -> Iterator[Reason]:
@@ -46,13 +47,11 @@ def _bootstrap_blocker(model: Model) -> str:
     The text ends a sentence about the existing cluster, to which "it" refers.
     """
     record = model.record
-    run_mode = model.settings.run_mode
-    if run_mode is RunMode.UNINSTALL:
-        return "-uninstall deletes it"
     if record.uninstalling:
-        name = record.cluster_name
-        return f"it was uninstalled, so first delete its record with -uninstall={name}"
-    if is_new(record) and run_mode is RunMode.RUN:
+        return f"it was uninstalled, so first run etcd-mesos-ctl forget {record.cluster_name}"
+    if record.awaits_rebuild:
+        return "its record is being rebuilt"
+    if is_new(record):
         return ""
     if record.restores:
         return f"it was restored from {record.restores[-1].source}"

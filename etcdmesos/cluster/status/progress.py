@@ -33,7 +33,6 @@ from etcdmesos.cluster.state.phases import UNHEALTHY_PHASES, Phase
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.cluster.status.restore import abandoned_restore_reason, pending_restore_reasons
 
@@ -371,8 +370,6 @@ def _uninstall_progress(model: Model, _now: float) -> Progress:
     lost = ", ".join(lost_tasks(model).values())
     remedy = f" (bring agents {lost} back, or mark them gone in Mesos)" if lost else ""
     steps = [f"stop the tasks{remedy}", "remove the framework from Mesos"]
-    if model.settings.run_mode is RunMode.UNINSTALL:
-        steps.append("delete the record")
     if model.framework_uninstalled:
         done = 2
     elif lost or tasks_to_stop(model):

@@ -220,9 +220,9 @@ def newer_data_warning(model: Model) -> Reason:
     if not record.served and not isinstance(found := find_mesos_inventory(model), Reason):
         members += [*found.volumes, *(labels.member() for _, labels in found.tasks)]
     hosts = tuple(sorted({member.hostname or member.host for member in members}))
-    # -restore-from ends a rebuild, and with it the search for data on disks that are mounted late.
-    flag = "-rebuild-record" if record.leftovers and record.restore and not record.served else ""
-    return Reason(Code.DISKS_MAY_BE_NEWER, hosts=hosts, flag=flag)
+    # A restore ends a rebuild, and with it the search for data on disks that are mounted late.
+    can_search = record.leftovers and record.restore and not record.served
+    return Reason(Code.DISKS_MAY_BE_NEWER, hosts=hosts, command="rebuild" if can_search else "")
 
 
 def restore_stats(model: Model) -> dict[str, Any]:

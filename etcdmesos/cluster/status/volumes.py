@@ -51,7 +51,7 @@ def _found_by_rebuild(model: Model) -> list[Member]:
     Until the rebuild ends, they are saved as former members (`leftovers`).  Those in
     `former_volumes` are skipped, because the caller lists them anyway.
     """
-    if not model.store.rebuilding:
+    if not model.rebuilding:
         return []
     listed = {volume.member for volume in model.record.former_volumes}
     return [copy.member for copy in model.record.leftovers if copy.name not in listed]

@@ -49,7 +49,6 @@ from etcdmesos.cluster.state.constraints import describe_exclusions
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.record import BY_MOVE, ChangeKind, Step
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.backups import newest_backup_reason
 from etcdmesos.cluster.status.certificates import expiry_recovery_reason
 from etcdmesos.cluster.status.closing import closure_reason
@@ -79,8 +78,18 @@ from etcdmesos.cluster.tasks.stopping import stray_kill_blockers, unstopped_memb
 from etcdmesos.mesos.tasks import TaskState
 from etcdmesos.units import iso
 
-_WAYS_TO_START_OVER = ("etcd-mesos-ctl restore", "-restore-from", "-start-empty", "-uninstall=")
-"""A reason that advises a restore or an empty start names one of these."""
+_ADVISES_STARTING_OVER = frozenset({
+    Code.CLUSTER_EXISTED, Code.ORIGIN_FLAG_MISSING, Code.EARLIER_CLUSTER_HAS_BACKUPS,
+    Code.ORIGIN_FLAG_USED, Code.NO_TASKS_TO_REBUILD_FROM, Code.COPIES_OUTDATED,
+    Code.EARLIER_CLUSTER_HAS_VOLUMES, Code.VOLUME_OWNER_UNKNOWN, Code.LEARNERS_NEED_CONSENT,
+    Code.RESTORE_NOT_AUTOMATIC, Code.RESTORE_FAILED_BEFORE, Code.LOST_AGAIN, Code.BACKUPS_MISSING,
+    Code.RESTORE_GIVEN_UP,
+})  # fmt: skip
+_DETAILS_WITH_THAT_ADVICE = {
+    Code.READING_COPIES: ("source", "cluster"),
+    Code.DATA_HIDDEN: ("cluster",),
+    Code.SEVERAL_FRAMEWORKS: ("origins",),
+}
 
 
 def why(model: Model, now: float) -> str:
@@ -103,10 +112,17 @@ def reasons(model: Model, now: float) -> tuple[Reason, ...]:
     if recovery is not None and recovery not in phase_reasons:
         phase_reasons += (recovery,)
     has_no_cluster = model.phase in ("recovering", "bootstrapping", "lost")
-    if has_no_cluster and any(way in str(r) for r in phase_reasons for way in _WAYS_TO_START_OVER):
+    if has_no_cluster and any(map(_advises_starting_over, phase_reasons)):
         phase_reasons += (newer_data_warning(model),)
     phase_reasons += (*agent_wait_reasons(model, now), *kept_data_reasons(model, now))
     return (*phase_reasons, *doubtful_volume_warnings(model.record))
+
+
+def _advises_starting_over(reason: Reason) -> bool:
+    """Return whether `reason` advises a restore or an empty start."""
+    details = _DETAILS_WITH_THAT_ADVICE.get(reason.code, ())
+    is_optional = any(map(reason.about.get, details)) or reason.about.get("command") == "restore"
+    return is_optional or reason.code in _ADVISES_STARTING_OVER
 
 
 def describe_standby(model: Model) -> str:
@@ -119,7 +135,7 @@ def _recovering_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield why this scheduler is not ready to manage the cluster yet."""
     leadership = model.leadership
     store = model.store
-    if leadership.held and store.rebuilding:
+    if leadership.held and model.rebuilding:
         yield Reason(Code.REBUILDING_RECORD)
         yield rebuild_blocker(model, now)
         return
@@ -391,9 +407,7 @@ _CHANGE_CODES = {
 def _uninstalling_reasons(model: Model, _now: float) -> Iterator[Reason]:
     """Yield the current step of the uninstall, or its result, and the last failure."""
     remaining_tasks = tuple(sorted(tasks_to_stop(model)))
-    if model.framework_uninstalled and model.settings.run_mode is RunMode.UNINSTALL:
-        yield Reason(Code.DELETING_RECORD)
-    elif model.framework_uninstalled:
+    if model.framework_uninstalled:
         record = model.record
         moved = record.is_moving_out and external_members(record) == record.members
         code = Code.MOVED_OUT if moved else Code.UNINSTALLED

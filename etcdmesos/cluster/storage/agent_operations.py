@@ -23,8 +23,6 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.agents import (
     AgentView,
     OpenOperation,
-    open_operations,
-    with_open_operations,
 )
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.placement import Placement
@@ -71,7 +69,7 @@ def send_accept(context: Context, agent_id: str, command: c.Launch | c.DestroyVo
     if not may_operate(model, agent_id, context.now):
         raise InvariantBroken(f"an operation would be sent to the unsettled agent {agent_id}")
     agent = model.mesos.agents[agent_id].listed
-    operations = open_operations(model.record) + [_open(o.id, agent) for o in command.operations]
+    operations = (*model.record.operations, *(_open(o.id, agent) for o in command.operations))
     link = evolve(model.mesos, ask_operations_at=context.now + ASK_SECONDS)
     return _save(context, operations).update(mesos=link).emit(command)
 
@@ -86,13 +84,15 @@ def _open(operation_id: str, agent: ListedAgent) -> OpenOperation:
 
 
 def _save(context: Context, operations: Iterable[OpenOperation]) -> Context:
-    return context.update(record=with_open_operations(context.model.record, operations))
+    changed = tuple(operations)
+    unchanged = changed == context.model.record.operations
+    return context if unchanged else context.update_record(operations=changed)
 
 
 def plan_operations(context: Context) -> Context:
     """Read each agent whose operations all have a result, or that has long reported none."""
     model = context.model
-    operations = open_operations(model.record)
+    operations = model.record.operations
     if not operations or not model.may_change_record:
         return context
     unanswered = {operation.agent_id for operation in operations if not operation.applied}
@@ -111,9 +111,9 @@ def handle_operation_updated(context: Context) -> Context:
     status = event_of(context, e.OperationUpdated).status
     if not context.model.may_change_record:
         return context
-    operations = open_operations(context.model.record)
+    operations = context.model.record.operations
     if status.state == APPLIED:
-        operations = [evolve(o, applied=True) if o.id == status.id else o for o in operations]
+        operations = tuple(evolve(o, applied=True) if o.id == status.id else o for o in operations)
     context = _save(context, (o for o in operations if not o.is_undone_by(status)))
     return context.emit(c.AcknowledgeOperation(status=status)) if status.uuid else context
 
@@ -144,7 +144,7 @@ def handle_agents_read(context: Context) -> Context:
     registering = registering_agents(context.model, now)
     unanswered = tuple(
         (o.id, o.agent_id)
-        for o in open_operations(context.model.record)
+        for o in context.model.record.operations
         if o.agent_id in event.agent_ids and not o.applied and now >= link.ask_operations_at
         if o.agent_id not in registering
     )
@@ -157,7 +157,7 @@ def _compare_lists(context: Context, agent_id: str, after: str) -> Context:
     That needs a read that began `after` the result of the last operation, if there is one.
     """
     model = context.model
-    operations = open_operations(model.record)
+    operations = model.record.operations
     last = next((o for o in reversed(operations) if o.agent_id == agent_id), None)
     if last is not None and last.id != after:
         return context
@@ -181,7 +181,7 @@ def _is_list_wrong(agent: ListedAgent, last: OpenOperation | None, framework_id:
 
 def agent_wait_reasons(model: Model, now: float) -> Iterator[Reason]:
     """Yield the agents that must be restarted, and those that are still registering."""
-    for operation in open_operations(model.record):
+    for operation in model.record.operations:
         if operation.forgotten:
             yield Reason(Code.AGENT_NEEDS_RESTART, hostname=operation.hostname)
     if hosts := [model.mesos.agents[i].listed.hostname for i in registering_agents(model, now)]:

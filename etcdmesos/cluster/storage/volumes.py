@@ -15,7 +15,6 @@ from etcdmesos.cluster.queries.stale_record import is_newer_than_record
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DestroyVolume
-from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.commands import ReadAgents, Reconcile
 from etcdmesos.cluster.state.events import OperationUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
@@ -299,7 +298,7 @@ def retry_lost_release(context: Context) -> Context:
     status, record = event_of(context, OperationUpdated).status, context.model.record
     if not (status.id.startswith(("destroy", "unreserve")) and context.model.may_change_record):
         return context
-    agents = [o.agent_id for o in open_operations(record) if o.is_undone_by(status)]
+    agents = [o.agent_id for o in record.operations if o.is_undone_by(status)]
     return _search_again(context, [v.member for v in record.former_volumes if v.agent_id in agents])
 
 

@@ -9,7 +9,7 @@ from etcdmesos.adapters.admin.event_log import EventLog
 from etcdmesos.adapters.admin.leased_keys import LeasedKeys
 from etcdmesos.adapters.admin.measuring import LoadMonitor
 from etcdmesos.adapters.admin.member_logs import MemberLogs
-from etcdmesos.adapters.admin.operations import CheckSettings, Operator
+from etcdmesos.adapters.admin.operations import Operator
 from etcdmesos.adapters.admin.posts import Snapshot
 from etcdmesos.adapters.admin.proxy_connections import refuses_handshake
 from etcdmesos.adapters.admin.routes import admin_app
@@ -25,6 +25,7 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.config.addresses import Addresses
 from etcdmesos.config.certificates import admin_identity
 from etcdmesos.config.scheduler_setup import SchedulerSetup
+from etcdmesos.daemons.scheduler.settings_check import SettingsCheck
 from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.statemachine.runtime import Runtime
 from etcdmesos.statemachine.step import Event, Step
@@ -63,7 +64,7 @@ class AdminInterface:
         phases: Sequence[str],
         sandboxes: Sandboxes,
         snapshots: Callable[[], Snapshots],
-        check_settings: CheckSettings,
+        check_settings: SettingsCheck,
     ) -> str:
         """Open the admin port, and return its advertised URL.  Raises BadUsage and Unavailable."""
         setup, config = self._setup, self._setup.config
@@ -72,7 +73,10 @@ class AdminInterface:
             identity = admin_identity(authority, addresses.listen, addresses.advertised)
         leased = LeasedKeys(snapshots, setup.etcd_user, setup.certificates.tls_identity)
         operator = Operator(
-            runtime.post, check_settings, lambda ask: leased.objection(*self._model_and_time(), ask)
+            runtime.post,
+            check_settings,
+            lambda ask: leased.objection(*self._model_and_time(), ask),
+            check_settings.with_master_state,
         )
         runtime.attach(operator)
         logins = (setup.master.credentials, config.mesos_cert_file, setup.etcd_user)
@@ -109,9 +113,3 @@ class AdminInterface:
         if self._event_saver is not None:
             self._event_saver.close()
         self._load_monitor.close()
-
-    def delete_history(self) -> None:
-        """Delete the history of an uninstalled cluster."""
-        self.stop_recording()
-        if self._event_saver is not None:
-            self._event_saver.delete_history()

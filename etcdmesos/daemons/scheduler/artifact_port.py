@@ -5,7 +5,6 @@ from pathlib import Path
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.certificates.identity import Identity
 from etcdmesos.adapters.http.artifacts import ArtifactServer, Relay
 from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.processes.programs import etcd_version
@@ -48,7 +47,7 @@ def open_artifact_port(
     by_suffix = {"": programs} | {f".{number}": earlier[number] for number in earlier}
     relay = Relay()  # sends snapshots to executors, for restores
     intake = Intake()  # receives snapshots from executors, for backups
-    identity = _snapshot_tls_identity(config)
+    identity = self_signed_identity()  # for snapshots that pass through the scheduler
     paths_by_name = {
         name + suffix: path
         for suffix, program_set in by_suffix.items()
@@ -60,7 +59,7 @@ def open_artifact_port(
         config.artifact_port,
         (relay.route, intake.route),
         config.advertise_artifact_port,
-        identity.server_context() if identity else None,
+        identity.server_context(),
     )
     resources.callback(server.close)
     server.start()
@@ -73,7 +72,7 @@ def open_artifact_port(
         artifacts=evolve(current_artifacts, kept=tuple(earlier_artifacts)),
         relay=relay,
         intake=intake,
-        certificate=identity.certificate if identity else b"",
+        certificate=identity.certificate,
     )
 
 
@@ -99,16 +98,6 @@ def _artifacts(programs: ProgramSet, suffix: str, server: ArtifactServer, host: 
         etcd_version=format_version(programs.etcd_version),
         restorer=restorer,
     )
-
-
-def _snapshot_tls_identity(config: SchedulerConfig) -> Identity | None:
-    """Create a self-signed TLS identity if backups are encrypted or members use a container image.
-
-    In those cases, snapshots pass through the scheduler.
-    """
-    if not (config.backup_public_key or config.backup_private_key_file or config.container_image):
-        return None
-    return self_signed_identity()
 
 
 def _save_programs(config: SchedulerConfig, current: ProgramSet) -> dict[int, ProgramSet]:

@@ -19,7 +19,7 @@ from etcdmesos.cluster.state.contender import Contender
 from etcdmesos.cluster.state.events import SchedulersSeen, StopAsked
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import Artifacts, RunMode
+from etcdmesos.cluster.state.settings import Artifacts
 from etcdmesos.config.addresses import choose_addresses
 from etcdmesos.config.backups import OpenTarget
 from etcdmesos.config.default_places import with_default_places
@@ -40,7 +40,7 @@ from etcdmesos.daemons.scheduler.ports import (
     update_ports,
 )
 from etcdmesos.daemons.scheduler.readiness import completes_start
-from etcdmesos.daemons.scheduler.storage import Election, Storage, ZooKeeperElection, open_storage
+from etcdmesos.daemons.scheduler.storage import Election, Storage, open_storage
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import ErasableStore
 from etcdmesos.statemachine.runtime import Runtime
@@ -65,12 +65,13 @@ class Scheduler(Daemon):
         mesos: Adapter | None = None,
         etcd: Adapter | None = None,
         backups: OpenTarget | None = None,
+        given: Iterable[str] = (),
         from_file: Iterable[str] = (),
     ) -> None:
         """Read the files that `config` names, and start nothing.  Raises BadUsage and Unavailable.
 
-        Each adapter defaults to the one that `config` describes.  `from_file` names the flags that
-        were read from a file, which `config apply` replaces.
+        Each adapter defaults to the one that `config` describes.  `given` names the flags that were
+        set, even to their defaults, and `from_file` those of them that were read from a file.
         """
         super().__init__()
         self.admin_url = ""
@@ -78,7 +79,7 @@ class Scheduler(Daemon):
         # A caller who stores the record also decides whether anything outlasts the scheduler.
         config = with_default_places(config) if store is None else config
         self._setup = SchedulerSetup.read(config, backups)
-        self._from_file = frozenset(from_file)
+        self._given, self._from_file = frozenset(given), frozenset(from_file)
         self._store, self._election, self._mesos, self._etcd = store, election, mesos, etcd
 
     def _stop_event(self, _signal: int) -> Event:
@@ -128,7 +129,9 @@ class Scheduler(Daemon):
             phases=tuple(controller.chart.definition.states),
             sandboxes=sandboxes,
             snapshots=backups.snapshots,
-            check_settings=SettingsCheck(setup, programs, detector, lambda: runtime.model),
+            check_settings=SettingsCheck(
+                setup, programs, self._from_file, detector, lambda: runtime.model
+            ),
         )
         settings = runtime.model.settings
         # These "ports" are command handlers.  `attach` lets a custom adapter, if there is one, take
@@ -179,7 +182,7 @@ class Scheduler(Daemon):
         settings = self._setup.settings(
             artifacts, elected=storage.election is not None, wall_clock=wall_clock_offset()
         )
-        settings = evolve(settings, from_file=self._from_file)
+        settings = evolve(settings, given=self._given)
         store = storage.store
         # An ending is a note that tells the next cluster that an operator has removed this one.
         if storage.endings is not None:
@@ -189,6 +192,7 @@ class Scheduler(Daemon):
                 storage.endings,
                 settings,
                 lambda event: runtime.post(event),
+                lambda: runtime.model.operator_task.forget_requested,
                 storage.local_notes,
             )
         self._storage = evolve(storage, store=store)
@@ -218,10 +222,7 @@ class Scheduler(Daemon):
             self._report_ready()
 
     def _finish(self, outcome: Exit) -> Exit:
-        """Return the exit status, and delete stored data that is no longer needed.
-
-        After an uninstall, that includes the event history and the election's znodes.
-        """
+        """Return the exit status, and delete the notes that are no longer needed."""
         if self._address_check.error:
             return Exit(status=1, reason=self._address_check.error)
         assert self._runtime is not None
@@ -230,10 +231,6 @@ class Scheduler(Daemon):
             # The record store has a note for each cluster that an operator has ended.  Delete the
             # notes whose end this scheduler has since recorded in the backup storage.
             self._storage.store.drop_notes(model.endings.marked_origins)
-        if model.settings.run_mode is RunMode.UNINSTALL and outcome.status == 0:
-            self._admin.delete_history()
-            if isinstance(self._storage.election, ZooKeeperElection):
-                self._storage.election.leave_and_delete()
         return outcome
 
 

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any
 
 from attrs import evolve, frozen
@@ -13,8 +13,7 @@ from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.mesos.master_reading import MasterReader, StateLimits, Unreadable
 from etcdmesos.adapters.processes.etcd_trial import has_option
 from etcdmesos.cluster.configuration import after_applying
-from etcdmesos.cluster.queries.configured import own_settings
-from etcdmesos.cluster.queries.setting_values import as_texts, own_values, settings_version
+from etcdmesos.cluster.queries.setting_values import settings_version
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, ClusterConfig, cluster_values
 from etcdmesos.cluster.state.events import ApplyConfigAsked, ConfigAsked, SetConfigAsked
 from etcdmesos.cluster.state.model import Model
@@ -41,17 +40,19 @@ class SettingsCheck:
 
     setup: SchedulerSetup
     programs: ProgramSet
+    from_file: frozenset[str]
     detector: MasterDetector
     current_model: Callable[[], Model]
 
     def __call__(self, kind: type[ConfigAsked], params: Mapping[str, Any]) -> CheckedSettings:
         """Check a request of this `kind`, with a real etcd.  Raises BadUsage."""
         model, own = self.current_model(), self.setup.config
-        from_file = own_settings(model).from_file
         fields = dict(params)
         with collect_warnings() as warnings:
             if kind is ApplyConfigAsked:
-                config = applied_settings.with_new_file(own, from_file, params["settings"])
+                config = applied_settings.with_new_file(
+                    own, model.record.config, params["settings"]
+                )
                 fields["omitted"] = tuple(n for n in CLUSTER_FLAGS if n not in params["settings"])
             else:
                 config = self._edited(model, kind, params)
@@ -62,7 +63,7 @@ class SettingsCheck:
             self._warn(after_applying(model, settings))
         report = {
             "warnings": list(dict.fromkeys(warnings)),
-            "scheduler_flags": applied_settings.scheduler_flag_rows(own, from_file),
+            "scheduler_flags": applied_settings.scheduler_flag_rows(own, self.from_file),
         }
         return CheckedSettings(fields, report)
 
@@ -80,14 +81,6 @@ class SettingsCheck:
                 if not has_option(self.programs.etcd, self.programs.etcd_version, option):
                     raise BadUsage(f"etcd has no option {option!r:.50}: see config show")
                 log.warning("etcd-option=%s is not set", option)
-        for name, text in as_texts(own_values(model)).items():
-            if name in params["names"]:
-                log.warning(
-                    "this scheduler was started with -%s=%s, so unset gives that value: for "
-                    "another one, use config set",
-                    name,
-                    text,
-                )
         return config
 
     def _test(self, config: SchedulerConfig) -> None:
@@ -100,22 +93,33 @@ class SettingsCheck:
 
     def _warn(self, model: Model) -> None:
         """Log the warnings about the settings of `model`."""
-        config, master = applied_settings.in_effect(self.setup.config, model), self.setup.master
+        config = applied_settings.in_effect(self.setup.config, model)
         for warning in (*ignored_setting_warnings(config), *cluster_warnings(config)):
             log.warning(warning)
-        reader = MasterReader(
-            self.detector,
-            credentials=master.credentials,
-            limits=StateLimits(seconds=MASTER_SECONDS),
-            tls_identity=master.tls_identity,
-        )
         try:
-            with closing(reader):
-                state = reader.state(config.framework, config.mesos_role)
-                model = evolve(model, mesos=evolve(model.mesos, master_state=state))
+            with closing(self._master_reader()) as reader:
+                model = self._with_state(model, reader)
                 now = model.unix_time(time.monotonic())
                 room.check_agents(model, reader, room.read_policy(reader), now)
         except room.NoRoom as error:
             log.warning("%s: %s", error, error.remedy)
         except Unreadable as error:
             log.warning("could not check whether the agents have room: %s", error)
+
+    def with_master_state(self, model: Model) -> Model:
+        """Return `model` with the master's current state, if that can be read."""
+        with suppress(Unreadable), closing(self._master_reader()) as reader:
+            return self._with_state(model, reader)
+        return model
+
+    def _master_reader(self) -> MasterReader:
+        return MasterReader(
+            self.detector,
+            credentials=self.setup.master.credentials,
+            limits=StateLimits(seconds=MASTER_SECONDS),
+            tls_identity=self.setup.master.tls_identity,
+        )
+
+    def _with_state(self, model: Model, reader: MasterReader) -> Model:
+        state = reader.state(self.setup.config.framework, self.setup.config.mesos_role)
+        return evolve(model, mesos=evolve(model.mesos, master_state=state))

@@ -9,7 +9,8 @@ from etcdmesos.adapters.stores import endings
 from etcdmesos.adapters.stores.file import FileStore, directory_of
 from etcdmesos.adapters.stores.history import FileHistory, HistoryStore, ZooKeeperHistory
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
-from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
+from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
+from etcdmesos.adapters.stores.zookeeper_acls import RecordGuard
 from etcdmesos.adapters.zookeeper import election as zookeeper
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession
 from etcdmesos.adapters.zookeeper.contenders import ContenderWatch
@@ -56,20 +57,15 @@ class ZooKeeperElection:
             guard = RecordGuard(self._session, self._path, post)
             self._resources.callback(guard.close)
             post = guard.forward_election_event
-        self._election = zookeeper.Election(
+        election = zookeeper.Election(
             session=self._session, path=self._path, contender=contender, post=post
         )
-        self._resources.callback(self._election.close)
-        self._election.start()
+        self._resources.callback(election.close)
+        election.start()
         self._resources.callback(ContenderWatch(self._session, self._path, post).close)
 
     def close(self) -> None:
         self._resources.close()
-
-    def leave_and_delete(self) -> None:
-        """Leave the schedulers' leader election after an uninstall, and delete its znodes."""
-        self.close()
-        self._election.leave_and_delete()
 
 
 @frozen(kw_only=True)

@@ -1,6 +1,6 @@
 """Operators' commands, changes to etcd's authentication, and faults of external members."""
 
-from attrs import evolve, frozen
+from attrs import frozen
 
 from etcdmesos.cluster.state.cluster_config import MAX_CLUSTER_SIZE
 from etcdmesos.simulation.engine.hosts import Host
@@ -91,8 +91,8 @@ class ClusterResized(NeedsScheduler, Fault):
 
 @frozen(kw_only=True)
 class MembersRolledOn(Fault):
-    """The scheduler restarts with another CPU limit for members, and the operator requests a
-    rollout.  This needs a probe interval of at most 5 s."""
+    """The operator sets another CPU limit for members, and requests a rollout.
+    This needs a probe interval of at most 5 s."""
 
     group = "operators"
 
@@ -104,10 +104,10 @@ class MembersRolledOn(Fault):
         )
 
     def inject(self, world: World) -> None:
-        """Restart the scheduler with another CPU limit, and roll that out to the members."""
-        cpus = REDUCED_CPUS if world.settings.cpus != REDUCED_CPUS else 1.0
-        world.settings = evolve(world.settings, cpus=cpus)
-        world.scheduler.stop()
+        """Set another CPU limit, and roll that out to the members."""
+        model = world.scheduler.model
+        is_reduced = model is not None and model.settings.cpus == REDUCED_CPUS
+        world.operator.set_config(sandbox_cpu_limit=1.0 if is_reduced else REDUCED_CPUS)
         world.operator.keep_rolling_out()
 
 

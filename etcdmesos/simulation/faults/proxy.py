@@ -48,7 +48,7 @@ class ProxyRestarted(Fault):
 @frozen(kw_only=True)
 class ProxyRestartedWithoutRecord(Fault):
     """The record is lost or rolled back, and the proxy restarts.  The operator waits 2 minutes plus
-    `seconds` before starting a scheduler with `-rebuild-record`."""
+    `seconds` before running `rebuild`."""
 
     group = "proxy"
 

@@ -10,8 +10,8 @@ lazy from etcdmesos.simulation.world import World
 
 @frozen(kw_only=True)
 class RecordLost(Fault):
-    """The scheduler's record is deleted from ZooKeeper.  The operator starts a scheduler with
-    `-rebuild-record` when the status asks for it."""
+    """The scheduler's record is deleted from ZooKeeper.  The operator runs `rebuild`
+    when the status asks for it."""
 
     group = "records"
 
@@ -26,8 +26,8 @@ class RecordLost(Fault):
 
 @frozen(kw_only=True)
 class RecordRolledBack(Fault):
-    """ZooKeeper is restored from its own backup, which has an earlier record.  The operator starts
-    a scheduler with `-rebuild-record` when the status asks for it."""
+    """ZooKeeper is restored from its own backup, which has an earlier record.  The operator runs
+    `rebuild` when the status asks for it."""
 
     group = "records"
 

@@ -16,7 +16,6 @@ from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status import report
 from etcdmesos.local_mesos.model.resources import render
 from etcdmesos.mesos.resources import Resource, disk_root, volume_id
@@ -111,8 +110,6 @@ class CopyWatch:
     def on_scheduler_step(self, fact: f.Stepped) -> None:
         """Note what a scheduler step means for the data: losses that the operator accepts, the
         backup for undoing a restore, and a new cluster that clients are directed to."""
-        if fact.before.settings.run_mode is RunMode.UNINSTALL and fact.step.save is not None:
-            self._world.see(f.LossAccepted(request="uninstall"))
         answers = (
             command for command in fact.step.commands if isinstance(command, c.AnswerOperator)
         )
@@ -149,6 +146,8 @@ class CopyWatch:
             self._world.see(f.LossAccepted(request="uninstall"))
         elif isinstance(request, e.ReleaseAsked | e.DeclareDeadAsked):
             self._write_off_members(request)
+        elif isinstance(request, e.RebuildAsked) and request.without:
+            self._write_off_members(e.DeclareDeadAsked(number=0, members=request.without))
 
     def on_latest_requested(self) -> None:
         """Note a request to restore the latest backup.  It gives up unreachable data, and data that

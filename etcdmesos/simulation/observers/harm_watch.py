@@ -48,7 +48,7 @@ class HarmWatch:
     def _report(self, action: str) -> None:
         world = self._world
         after_fault = bool(world.faults_injected) or not self.sees_all_faults
-        # An adoption and an uninstall are requested with flags.
+        # An adoption is requested with a flag.
         by_flags = bool(world.settings.adopt) or world.settings != world.initial_settings
         requested = by_flags or world.operator.has_sent_requests
         world.see(Disrupted(action=action, after_fault=after_fault, after_request=requested))

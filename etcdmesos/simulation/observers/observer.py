@@ -11,6 +11,7 @@ from attrs import define, evolve
 from etcdmesos.backups.manifest import Manifest
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.status.why import why
 from etcdmesos.executor.commands import OwnData, RestoreSeed, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import Controller
 from etcdmesos.executor.events import KillAsked, MemberProbed, MessageReceived, ShutdownAsked
@@ -427,16 +428,19 @@ class Observer:
 
     # At rest
 
-    def state_after_uninstall(self) -> f.Uninstalled:
-        """Return what is left of the cluster after an uninstall."""
-        mesos = self._world.mesos
+    def state_after_uninstall(self, promised: frozenset[str] = frozenset()) -> f.Uninstalled:
+        """Return what is left after an uninstall.  One backup must have the `promised` keys."""
+        mesos, scheduler = self._world.mesos, self._world.scheduler
+        lacking = (promised - backup.keys for backup in self.copies.usable_backups())
         record = self._world.ledger.saved_record
         # Skip agents whose resources the master may still withhold: it missed an executor's exit.
         offerable = {
             name: disk for name, disk in mesos.disks.items() if not disk.has_unreported_exit
         }
         return f.Uninstalled(
-            record_exists=record is not None,
+            has_ended=record is not None and record.uninstalled_by is not None,
+            message=why(scheduler.model, scheduler.now) if scheduler.model else "",
+            lost_keys=min(lacking, key=len, default=promised),
             alive=frozenset(self._alive_tasks()),
             reserved=tuple(
                 name

@@ -149,8 +149,6 @@ class Ledger:
     """The contents of the data directories that were set aside, by "host:path"."""
     certificate_epochs: dict[str, int] = field(factory=dict)
     """The highest epoch in which each executor was sent a certificate."""
-    exit_message: str = ""
-    """The last message with which a scheduler has exited successfully."""
     data: DataLedger = field(factory=DataLedger)
     damage: DamageLedger = field(factory=DamageLedger)
     backups: BackupLedger = field(factory=BackupLedger)
@@ -279,8 +277,6 @@ def _note_step(ledger: Ledger, fact: f.Stepped) -> None:
         elif isinstance(command, c.Kill):
             knowledge.last_kill_at[command.task_id] = fact.now
             knowledge.first_kill_at.setdefault(command.task_id, fact.now)
-        elif isinstance(command, c.Exit) and command.status == 0:
-            ledger.exit_message = command.reason
 
 
 def _note_command(ledger: Ledger, fact: f.CommandSent) -> None:

@@ -185,7 +185,7 @@ def learn_from_step(knowledge: SchedulerKnowledge, fact: f.Stepped, settings: Se
         ended = {status.task_id for status in declared_dead_statuses(before.record, event.members)}
         knowledge.reported_dead |= ended
         knowledge.proven_dead |= ended
-    if before.store.rebuilding or isinstance(event, RecordLoaded):
+    if before.rebuilding or isinstance(event, RecordLoaded):
         _learn_from_rebuild(knowledge, fact)
     if isinstance(event, e.TaskUpdated) and event.status.dead:
         _on_task_dead(knowledge, before.record, event.status.task_id)

@@ -117,7 +117,7 @@ def shutdowns_follow_a_kill(ledger: Ledger, fact: CommandSent) -> Iterator[str]:
 def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that every task that runs at the end of a run is in the record."""
     model = fact.model
-    if model is None or model.store.rebuilding:
+    if model is None or model.rebuilding:
         return
     for task_id in sorted(fact.alive):
         if model.record.member_or_leftover_of_task(task_id) is None:
@@ -127,7 +127,7 @@ def no_stray_survives(_ledger: Ledger, fact: Settled) -> Iterator[str]:
 @oracle(Invariant.STRAYS, Settled)
 def former_members_are_stopped(ledger: Ledger, fact: Settled) -> Iterator[str]:
     """Check that, at the end of a run, tasks that only keep a former member's data run no etcd."""
-    if fact.model is None or fact.model.store.rebuilding:
+    if fact.model is None or fact.model.rebuilding:
         return  # an unfinished rebuild has not decided which tasks are members
     for leftover in fact.model.record.leftovers:
         if leftover.task.id in fact.alive and leftover.task.executor_id in ledger.running_etcds:
@@ -178,7 +178,7 @@ def _may_keep_sandbox(model: Model, status: TaskStatus) -> bool:
     former = [leftover.member for leftover in record.leftovers if not leftover.released]
     owners = [m for m in (*record.members, *record.lost_members, *former) if m.name == name]
     if not owners:
-        return model.store.rebuilding or bool(newer_than_record(model))
+        return model.rebuilding or bool(newer_than_record(model))
     later = (t for t in owners[0].tasks[-1:] if task_number(t.id) > task_number(status.task_id))
     states = (model.tasks[task.id].state for task in later if task.id in model.tasks)
     return not owners[0].volume_size and set(states).isdisjoint(EXECUTOR_RUNNING_STATES)
@@ -312,13 +312,15 @@ def members_have_their_own_volumes(ledger: Ledger, fact: MasterCallExecuted) -> 
 
 
 @oracle(Invariant.VOLUMES, Uninstalled)
-def nothing_is_left(ledger: Ledger, fact: Uninstalled) -> Iterator[str]:
-    """Check that an uninstall leaves no record, task, volume or reservation."""
-    if fact.record_exists:
-        yield "the record still exists"
+def nothing_is_left(_ledger: Ledger, fact: Uninstalled) -> Iterator[str]:
+    """Check that an uninstall leaves no task, volume or reservation, and a complete backup."""
+    if not fact.has_ended:
+        yield f"the uninstall has not ended: {fact.message}"
+    if fact.lost_keys:
+        yield f"no backup has {min(fact.lost_keys)}"
     for task_id in sorted(fact.alive):
         member = task_id.rpartition("-")[0]
-        operator_was_told = member in ledger.exit_message.replace(",", " ").split()
+        operator_was_told = member in fact.message.replace(",", " ").split()
         if not (task_id in fact.without_agent and operator_was_told):
             yield f"{task_id} still runs"
     for agent in fact.reserved:

@@ -17,9 +17,7 @@ from etcdmesos.backups.source import LATEST, Source
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
 from etcdmesos.cluster.state.commands import AnswerOperator
-from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
 from etcdmesos.simulation.advice_facts import AdviceFollowed
 from etcdmesos.simulation.engine.clock import Timer
 from etcdmesos.simulation.facts import Fact, Stepped
@@ -35,7 +33,7 @@ MAX_RESTARTS = 4
 """How often the operator restarts the schedulers with the same flag once faults have stopped."""
 _LOSSLESS = ("REACTIVATE_AGENT", "restore -cancel", "free resources", "stop the old executors")
 """The operator prefers these steps, and never waits before taking them."""
-_ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge protection")
+_ONLY_WHEN_DOWN = ("restore", "reseed", "acknowledge backup_target")
 
 type _Action = Callable[[], object] | None
 """Takes a step.  None means that the step is already taken, or does not apply."""
@@ -75,7 +73,7 @@ class AdviceFollower:
             self._next_poll.cancel()
         self._next_poll = world.clock.call_after(STATUS_POLL_SECONDS, self._poll)
         model, now = world.scheduler.model, world.scheduler.now
-        if model is None or world.settings.run_mode is RunMode.UNINSTALL:
+        if model is None or model.record.uninstalling:
             return
         if model.phase == "healthy":
             self._finish_recovery()
@@ -94,7 +92,9 @@ class AdviceFollower:
     def _is_due(self, step: AdvisedStep) -> bool:
         if step.name.startswith("-") and self._attempts_since_healing[step] >= MAX_RESTARTS:
             return False
-        gives_up_data = step.name in (*_ONLY_WHEN_DOWN, "-restore-from")
+        gives_up_data = step.name in (*_ONLY_WHEN_DOWN, "-restore-from") or (
+            step.name == "rebuild" and bool(step.arguments)
+        )
         if gives_up_data and self._world.clock.now == self._world.healed_at:
             return False  # the status cannot show the repairs yet
         must_wait = step.last_resort or (step.name == "restore" and self._has_found_data())
@@ -137,10 +137,10 @@ class AdviceFollower:
 
     def _check_size_after_rebuild(self, fact: Fact) -> None:
         """Resize the cluster if a rebuild has kept more members than -cluster-size."""
-        if isinstance(fact, Stepped) and fact.before.store.rebuilding:
+        if isinstance(fact, Stepped) and fact.before.rebuilding:
             model = fact.step.model
-            is_larger = model.record.target_size > fact.before.settings.cluster_size
-            if is_larger and not model.store.rebuilding:
+            is_larger = model.record.target_size > self._world.settings.cluster_size
+            if is_larger and not model.rebuilding:
                 self._world.operator.return_to_wanted_size()
 
     def _report(self, step: AdvisedStep, refusal: str = "") -> None:
@@ -159,8 +159,6 @@ class AdviceFollower:
         """Let later schedulers start without the flags that the recovery needed."""
         world = self._world
         self._attempts.clear()
-        if world.settings.run_mode is RunMode.REBUILD:
-            world.settings = evolve(world.settings, run_mode=RunMode.RUN)
         if self._has_set_restore_from:
             self._has_set_restore_from = False
             world.settings = evolve(world.settings, restore=world.initial_settings.restore)
@@ -176,21 +174,16 @@ class AdviceFollower:
             "declare-dead": self._declare_dead,
             "release": self._release,
             "forget": lambda _: forget,
-            "-forget-cluster": lambda _: forget,
-            "acknowledge protection": lambda _: operator.acknowledge_protection,
-            "-rebuild-record": self._rebuild_record,
+            "acknowledge backup_target": lambda _: operator.confirm_backup_target,
+            "rebuild": self._rebuild,
             "-restore-from": self._restore_from,
-            "-reseed-policy": self._set_reseed_policy,
-            "-single-instance-per-slave": self._allow_shared_agents,
+            "config set single-instance-per-slave=false": lambda _: operator.allow_shared_agents,
             "REACTIVATE_AGENT": self._reactivate_agents,
             "free resources": self._free_ports,
             "stop the old executors": self._stop_old_executors,
             "etcdctl member remove": lambda _: operator.remove_unwanted_member,
             "etcdctl alarm disarm": lambda _: partial(operator.disarm, CORRUPT),
         }
-        model = self._world.scheduler.model
-        if step.name[1:] in CLUSTER_FLAGS and model is not None and model.record.config:
-            return operator.reset_config  # the applied settings would outrank the flag
         return actions[step.name](step)
 
     def _reseed(self, step: AdvisedStep) -> _Action:
@@ -249,54 +242,33 @@ class AdviceFollower:
         paths = (path for disk in self._world.mesos.disks.values() for path in disk.host.disk.paths)
         return any(path.endswith(tuple(f"/data/{name}" for name in names)) for path in paths)
 
-    def _rebuild_record(self, step: AdvisedStep) -> _Action:
-        """Restart the schedulers with -rebuild-record, unless this is the cluster's first start."""
+    def _rebuild(self, step: AdvisedStep) -> _Action:
+        """Rebuild the record, unless this is the cluster's first start."""
         world = self._world
         if step.name not in self._expected and world.ledger.data.last_announcement is None:
             return None
-        model = world.scheduler.model
-        if model is None or model.settings.run_mode is RunMode.REBUILD:
-            return None
         if "search for it again" in step.message and self._attempts[step] > 1:
             return None  # a second search has found nothing either
-        restore = world.settings.restore
-        if "without -restore-from" in step.message:
-            restore = evolve(restore, source=None)
-
-        def restart() -> None:
-            if "before a rebuild, stop the schedulers and delete this record" in step.message:
-                world.records.restore(None)
-            world.restart_schedulers(run_mode=RunMode.REBUILD, restore=restore)
-
-        return restart
+        without = [flag.removeprefix("-without=") for flag in step.arguments]
+        return partial(world.operator.rebuild, *without)
 
     def _restore_from(self, step: AdvisedStep) -> _Action:
-        """Restart the schedulers with -restore-from, and without -rebuild-record."""
+        """Restart the schedulers with -restore-from."""
         world = self._world
         model = world.scheduler.model
         name = "".join(step.arguments)
         restore = evolve(world.settings.restore, source=Source(name="" if name == LATEST else name))
         if model is None or not name or not world.operator.restorable_backups():
             return None
-        if (model.settings.restore, model.settings.run_mode) == (restore, RunMode.RUN):
+        if model.settings.restore == restore:
             return None
 
         def restart() -> None:
             self._has_set_restore_from = True
             world.observer.copies.on_latest_requested()
-            world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+            world.restart_schedulers(restore=restore)
 
         return restart
-
-    def _set_reseed_policy(self, step: AdvisedStep) -> _Action:
-        world = self._world
-        policy = ReseedPolicy(step.arguments[0])
-        restart = partial(world.restart_schedulers, reseed_policy=policy)
-        return None if world.settings.reseed_policy is policy else restart
-
-    def _allow_shared_agents(self, _step: AdvisedStep) -> _Action:
-        restart = partial(self._world.restart_schedulers, single_instance_per_agent=False)
-        return restart if self._world.settings.single_instance_per_agent else None
 
     def _free_ports(self, _step: AdvisedStep) -> _Action:
         """Stop the tasks of another framework that have taken the members' ports."""

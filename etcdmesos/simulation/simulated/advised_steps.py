@@ -12,12 +12,12 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.status.advice import read_advice
 from etcdmesos.cluster.status.why import reasons
 
-_COMMANDS = "reseed|restore -cancel|restore|declare-dead|release|forget|acknowledge protection"
-_ARGUMENT = r"-[\w=-]+|latest|BACKUP|[\w-]*\d[\w-]*"
-_FLAGS = (
-    "-rebuild-record|-restore-from|-forget-cluster|-reseed-policy(?==)"
-    "|-single-instance-per-slave(?==false)"
+_COMMANDS = (
+    "reseed|restore -cancel|restore|declare-dead|release|forget|rebuild|acknowledge backup_target"
+    "|config set single-instance-per-slave=false"
 )
+_ARGUMENT = r"-[\w=-]+|latest|BACKUP|[\w-]*\d[\w-]*"
+_FLAGS = "-restore-from"
 """Flags that give up all data, such as -start-empty, are left out."""
 _STEP = re.compile(
     rf"etcd-mesos-ctl ({_COMMANDS})((?: (?:{_ARGUMENT}))*)"
@@ -66,7 +66,7 @@ def _counts_down(reason: Reason) -> bool:
 
 def _postponed_step(reason: Reason) -> str:
     """Return the name of the step before which `reason` asks to try something else, or ""."""
-    if reason.code is Code.DISKS_MAY_BE_NEWER and reason.about["flag"]:
+    if reason.code is Code.DISKS_MAY_BE_NEWER and reason.about["command"]:
         return "restore"
     return "reseed" if reason.code is Code.RECONNECT_FIRST else ""
 

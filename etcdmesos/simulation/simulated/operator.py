@@ -11,6 +11,7 @@ from etcdmesos.adapters.etcd.gateway import GatewayError
 from etcdmesos.backups.manifest import Manifest, origin_of
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST
+from etcdmesos.cluster.configuration import stored_config
 from etcdmesos.cluster.placement.places import choose_placements
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.queries.versions import backup_version_blocker
@@ -162,7 +163,7 @@ class Operator:
         self._client = EtcdClient(world.network, CLIENT_ENDPOINT, TIMEOUT, user=True)
         self._wanted_auth: bool | None = None
         self._wanted_size: int | None = None
-        self._polls_rollouts = False
+        self._polls_rollouts = self._has_applied_config = False
         self._follower = AdviceFollower(world)
 
     @property
@@ -225,11 +226,20 @@ class Operator:
 
     def apply_config(self, **changes: Any) -> None:
         """Send `config apply` for the schedulers' file, with these fields changed."""
-        settings = self._world.settings
-        file = evolve(
-            settings.config, cluster_size=None, reseed_policy=settings.reseed_policy.value
-        )
+        self._has_applied_config = True
+        file = evolve(self._world.settings.config, cluster_size=None)
         self.send(e.ApplyConfigAsked, settings=evolve(file, **changes))
+
+    def set_config(self, **changes: Any) -> None:
+        """Send `config set` with these fields of the settings."""
+        if (model := self._world.scheduler.model) is not None:
+            self.send(e.SetConfigAsked, settings=evolve(stored_config(model), **changes))
+
+    def allow_shared_agents(self) -> None:
+        """Send `config set single-instance-per-slave=false`, and tell the oracles."""
+        ledger = self._world.ledger
+        ledger.settings = evolve(ledger.settings, single_instance_per_agent=False)
+        self.set_config(single_instance_per_slave=False)
 
     def reset_config(self) -> None:
         """Send `config reset`."""
@@ -263,10 +273,10 @@ class Operator:
         size = self._wanted_size
         if model is None or size is None or model.record.target_size == size:
             return
-        if (applied := model.record.config) is None:
+        if not self._has_applied_config:
             self.send(ResizeAsked, size=size)
         else:  # unlike `resize`, this works in every phase
-            self.send(e.ApplyConfigAsked, settings=evolve(applied, cluster_size=size))
+            self.set_config(cluster_size=size)
 
     def defragment(self) -> None:
         """Send `POST /defrag`."""
@@ -275,18 +285,22 @@ class Operator:
     def rebuild_when_asked(self) -> None:
         """From now on, follow the scheduler's advice when its saved record is lost or outdated.
 
-        That is usually a restart with -rebuild-record, or a restore if only backups are left.
+        That is usually `rebuild`, or a restore if only backups are left.
         """
-        flags = ("-rebuild-record", "-restore-from")
-        self._follower.expect((*flags, "restore -cancel", "etcdctl member remove"))
+        steps = ("rebuild", "-restore-from", "restore -cancel", "etcdctl member remove")
+        self._follower.expect(steps)
 
     def return_to_wanted_size(self) -> None:
         """Resize the cluster to the size that was last requested, or else to the initial one."""
         self.resize(self._wanted_size or self._world.initial_settings.cluster_size)
 
-    def acknowledge_protection(self) -> None:
-        """Confirm the scheduler's weaker safety settings, like `acknowledge protection`."""
-        self.send(e.AcknowledgeAsked, finding="protection")
+    def confirm_backup_target(self) -> None:
+        """Send `acknowledge backup_target`."""
+        self.send(e.AcknowledgeAsked, finding="backup_target")
+
+    def rebuild(self, *without: str, force: bool = False) -> None:
+        """Send `rebuild`.  `without` names the unread data to give up."""
+        self.send(e.RebuildAsked, without=without, force=force)
 
     def _remove_unknown_member(self, model: Model) -> None:
         """Remove an etcd member that is neither running nor in the scheduler's record."""

@@ -152,7 +152,7 @@ def _changes(options: Options, failure: str, effects: Effects) -> Iterator[_Chan
     if long_outage or (stays_degraded and failure == "slow-member"):
         yield from _placement_changes(options, failure)
     lost_scheduler = long_outage and failure in ("power-cut", "schedulers", "zookeeper", "record")
-    if lost_scheduler or "-rebuild-record" in effects.operator_actions:
+    if lost_scheduler or "rebuild" in effects.operator_actions:
         yield from _scheduler_changes(options, failure)
     if effects.max_seconds_of_lost_writes:
         yield from _safety_changes(options, failure)

@@ -9,7 +9,6 @@ from etcdmesos.change_log.controller import STORE_DELAY_SHARE
 from etcdmesos.cluster.queries.quorum import quorum
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import events
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.cluster.status.why import why
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.simulation.facts import BackupCompleted, Fact, SegmentArrived, Stepped
@@ -43,6 +42,7 @@ NO_CAPACITY_SECONDS = 60.0
 """It also ends when a serving cluster has waited this long for an agent with room."""
 _COMMANDS: dict[type, str] = {
     events.DeclareDeadAsked: "declare-dead",
+    events.RebuildAsked: "rebuild",
     events.ReseedAsked: "reseed",
     events.RestoreAsked: "restore",
     events.ReleaseAsked: "release",
@@ -262,8 +262,6 @@ class _Experiment:
         """Record the operator's command, if any, that this scheduler step has handled."""
         if not isinstance(fact, Stepped):
             return
-        if fact.before.settings.run_mode is RunMode.REBUILD:
-            self._actions["-rebuild-record"] = None
         if fact.before.settings.restore.source is not None:
             self._actions["-restore-from"] = None
         if command := _COMMANDS.get(type(fact.event)):

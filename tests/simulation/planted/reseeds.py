@@ -6,7 +6,6 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.safety import recovery, seed_choice
 from etcdmesos.cluster.safety.acts import Granted
@@ -126,13 +125,7 @@ def does_not_wait_for_the_time_out() -> Cores:
 @planted("reseeds_only_when_quorum_is_gone")
 def reseeds_unasked() -> Cores:
     """Plant a bug: the scheduler reseeds by itself despite -auto-reseed=false."""
-    return with_patched_module(
-        scheduler_with(),
-        recovery,
-        effective_protections=lambda model: evolve(
-            effective_protections(model), manual_reseed=False
-        ),
-    )
+    return with_patched_module(scheduler_with(), recovery, _needs_operator=lambda _: False)
 
 
 @planted("reseeds_only_when_quorum_is_gone")

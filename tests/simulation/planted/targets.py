@@ -1,14 +1,19 @@
 """Planted bugs that skip or misread the list of backups on the target."""
 
+from attrs import evolve
+
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.acts import Granted, UseOriginFlag
-from etcdmesos.cluster.state import target_notes
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation.options import Cores
+from etcdmesos.statemachine.step import Step
 from tests.simulation.planted.registry import (
     planted,
     scheduler_with,
     with_patched_module,
     with_safety_rules,
+    with_step_filter,
 )
 
 
@@ -30,6 +35,8 @@ def uses_its_restore_flag_again() -> Cores:
 def takes_a_bare_mount_point_for_empty() -> Cores:
     """Plant a bug: the record does not name the newest backup, so an unmounted backup folder is
     mistaken for one without backups."""
-    return with_patched_module(
-        scheduler_with(), target_notes, with_backup_notes=lambda record, **_: record
-    )
+
+    def without_name(step: Step[Model, Record]) -> Step[Model, Record]:
+        return evolve(step, save=step.save and evolve(step.save, newest_backup=""))
+
+    return with_step_filter(without_name)

@@ -13,6 +13,7 @@ const LABELS = {
   close: "Stop writes for a move",
   defrag: "Defragment",
   "declare-dead": "Declare members dead",
+  rebuild: "Rebuild the record",
   forget: "Forget the cluster",
   "move-in": "Move into Mesos",
   "move-leader": "Make it the leader",
@@ -25,7 +26,7 @@ const LABELS = {
   rollout: "Update members",
 };
 const OF_A_MEMBER = ["restart", "replace", "move-leader"];
-const DANGEROUS = ["close", "declare-dead", "defrag", "release", "reopen", "reseed", "restore", "forget", "uninstall"];
+const DANGEROUS = ["close", "declare-dead", "defrag", "release", "reopen", "reseed", "restore", "rebuild", "forget", "uninstall"];
 const CHANGING = ["healthy", "degraded", "reconfiguring"]; // phases in which members can be changed
 
 /** etcd accepts no membership changes without a quorum. */
@@ -67,7 +68,7 @@ export function ofMember(member, { status, acts }, redraw) {
 
 /** The command that fixes a finding, if there is one. */
 export function remedy(finding, { status, acts }, redraw) {
-  if (acts && finding.name === "protection") return button("acknowledge", redraw, { finding: "protection" }, "Accept the weaker settings");
+  if (acts && finding.name === "backup_target") return button("acknowledge", redraw, { finding: "backup_target" }, "Confirm this backup target");
   if (!acts || !status.serving) return null;
   if (["nospace", "quota"].includes(finding.name)) return button("defrag", redraw);
   if (finding.name === "backup") return button("backup", redraw);

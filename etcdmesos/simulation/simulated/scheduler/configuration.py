@@ -26,8 +26,7 @@ TARGET = "s3://simulated/etcd"
 TOOL = "etcd-mesos simulated"
 _NUMERIC_OPTIONS = ("heartbeat-interval", "election-timeout", "snapshot-count")
 _NOT_SIMULATED = (
-    "adopt", "adopt_accept", "restore_from", "restore_at", "start_empty",
-    "uninstall", "forget_cluster", "rebuild_record", "volume_type",
+    "adopt", "adopt_accept", "restore_from", "restore_at", "start_empty", "volume_type",
 )  # fmt: skip
 """These settings keep their defaults.  Most of them matter only at one start of a real cluster."""
 _DEFAULTS: dict[str, Any] = {

@@ -150,8 +150,8 @@ class SchedulerHost(Supervised[Model, Record]):
 
     @property
     def is_rebuilding(self) -> bool:
-        """Return whether the scheduler is rebuilding its lost record, and so has no epoch yet."""
-        return self.model is not None and self.model.store.rebuilding
+        """Return whether the scheduler is rebuilding its lost record."""
+        return self.model is not None and self.model.rebuilding
 
     def _create_process(self, clock: ProcessClock) -> CoreHost[Model, Record]:
         """Create a scheduler process with all its ports, and a random monotonic clock offset."""

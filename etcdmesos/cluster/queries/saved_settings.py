@@ -1,0 +1,69 @@
+"""Each backup has a copy of the cluster's settings, for when the record is lost."""
+
+from typing import Any
+
+import cattrs
+from attrs import evolve, frozen
+
+from etcdmesos.backups.manifest import Manifest, origin_in
+from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, MAX_CLUSTER_SIZE, ClusterConfig
+from etcdmesos.cluster.state.model import Model
+from etcdmesos.cluster.state.record import Record
+from etcdmesos.cluster.state.upgrade import Protections
+from etcdmesos.errors import BadUsage
+
+_converter = cattrs.Converter(omit_if_default=True, unstruct_collection_overrides={tuple: list})
+
+
+@frozen(kw_only=True)
+class SavedSettings:
+    """The `settings` of a manifest."""
+
+    config: ClusterConfig
+    size: int = 0
+    auto_compaction: str = ""
+
+
+def settings_to_save(record: Record) -> dict[str, Any]:
+    """Return the `settings` for the manifest of a new backup."""
+    if record.config is None:
+        return {}
+    size = min(record.target_size, MAX_CLUSTER_SIZE)
+    saved = SavedSettings(config=record.config, size=size, auto_compaction=record.auto_compaction)
+    return dict(_converter.unstructure(saved))
+
+
+def settings_in(backup: Manifest, current: ClusterConfig) -> SavedSettings | None:
+    """Return the settings of `backup`, or None if they are damaged.
+
+    An earlier version's backup has only some values, which strengthen the `current` ones.
+    """
+    try:
+        if backup.settings:
+            saved = _converter.structure(backup.settings, SavedSettings)
+        else:
+            former = _converter.structure(backup.protections, Protections)
+            former = evolve(former, public_keys=backup.public_keys)
+            saved = SavedSettings(config=former.strengthen(current))
+    except cattrs.BaseValidationError, BadUsage, ValueError:
+        return None
+    given = evolve(saved.config, cluster_size=saved.size or None)
+    limited = ((flag.limit, getattr(given, flag.key)) for flag in CLUSTER_FLAGS.values())
+    is_valid = all(limit.allows(value) for limit, value in limited if limit and value is not None)
+    return saved if is_valid else None
+
+
+def backup_with_settings(model: Model) -> Manifest | None:
+    """Return the backup whose settings the record is waiting for, once the target lists it."""
+    record, catalogue = model.record, model.backups.catalogue
+    if before := record.settings_unknown_before:
+        return next((backup for backup in backups(model) if backup.generation < before), None)
+    source = record.restore.source if record.restore else None
+    if record.config or catalogue is None or source is None or source.path or source.folder:
+        return None
+    namesakes = (
+        backup for backup in catalogue.backups if backup.framework == record.framework_name
+    )
+    origin = origin_in(source.name)
+    return next((backup for backup in namesakes if origin in ("", origin_in(backup.name))), None)
