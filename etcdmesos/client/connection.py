@@ -32,7 +32,7 @@ from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.members import bracket_ipv6
-from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.protocol.fixed_texts import leader_admin_address
 from etcdmesos.untrusted_text import printable
 
 SECONDS = 15.0

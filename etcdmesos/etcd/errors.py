@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from itertools import takewhile
 from typing import Any
 
+from etcdmesos.protocol.fixed_texts import DAMAGED_LOG_MESSAGE
 from etcdmesos.untrusted_text import printable, truncate_text
 
 # The prefix is "auth:" for a snapshot, and "etcdserver:" for all other requests.  It is required,
@@ -59,8 +60,6 @@ def is_compacted(message: str) -> bool:
 
 MAX_ERROR_CHARACTERS = 300
 """The maximum number of characters in the result of `last_error_in_log`."""
-DAMAGED_LOG_MESSAGE = "the member's log is damaged"
-"""The executor's own error.  etcd might start on such a log, and would have forgotten its votes."""
 _DAMAGE_MESSAGES = (
     DAMAGED_LOG_MESSAGE,
     "Page expected to be",

@@ -7,9 +7,9 @@ from attrs import define, field, frozen
 
 from etcdmesos.errors import Unavailable
 from etcdmesos.locator.announcement import Announcement, parse_announcement
-from etcdmesos.locator.holder import leader_admin_address
 from etcdmesos.locator.lookup_sources import SchedulerBusy, SchedulerSilent, Sources
 from etcdmesos.locator.master_schedule import Random
+from etcdmesos.protocol.fixed_texts import leader_admin_address
 from etcdmesos.statemachine.asking import exponential_backoff, with_jitter
 
 FIRST_RETRY_SECONDS = 1.0

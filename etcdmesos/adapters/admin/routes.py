@@ -42,7 +42,7 @@ from etcdmesos.cluster.status.backups import backup_list
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.errors import BadUsage
-from etcdmesos.locator.holder import leader_admin_address
+from etcdmesos.protocol.fixed_texts import leader_admin_address
 from etcdmesos.statemachine.definition import AUTOMATIC, read
 
 # The dashboard at `/`.  The browser draws it from /v1, with the files in `page/`.

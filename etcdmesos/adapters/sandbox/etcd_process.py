@@ -35,7 +35,6 @@ from etcdmesos.adapters.sandbox.own_data import (
     take_over,
 )
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import DAMAGED_LOG_MESSAGE
 from etcdmesos.etcd.versions import OLDEST_SUPPORTED, format_version
 from etcdmesos.executor import commands as c
 from etcdmesos.executor.events import (
@@ -47,6 +46,7 @@ from etcdmesos.executor.events import (
 )
 from etcdmesos.executor.holding import SNAPSHOT_FOLDER
 from etcdmesos.loggers import get_logger
+from etcdmesos.protocol.fixed_texts import DAMAGED_LOG_MESSAGE
 from etcdmesos.protocol.member_spec import generation_of
 from etcdmesos.protocol.sandbox import ASIDE
 from etcdmesos.statemachine.file_sync import make_folder

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from attrs import asdict, field, frozen
 
 from etcdmesos.mesos import json_text
+from etcdmesos.protocol.fixed_texts import ADMIN_SEPARATOR
 
 
 @frozen(kw_only=True)
@@ -22,7 +23,7 @@ class Contender:
 
     def __str__(self) -> str:
         """Return the scheduler's display name.  Standbys parse the admin address from it."""
-        return f"{self.host}, process {self.pid}, admin {self.admin}"
+        return f"{self.host}, process {self.pid}{ADMIN_SEPARATOR}{self.admin}"
 
     def to_bytes(self) -> bytes:
         """Return this scheduler's description as JSON, for the other schedulers to read."""
