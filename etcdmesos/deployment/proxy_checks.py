@@ -21,7 +21,6 @@ from etcdmesos.deployment.results import Check, Problem, Result, run_checks
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
 from etcdmesos.etcd.disk_budget import MEBIBYTE
 from etcdmesos.etcd.members import bracket_ipv6
-from etcdmesos.locator.choice import cluster_errors
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.master_state import StateParser
 from etcdmesos.proxy.lookup import look_up
@@ -132,7 +131,7 @@ class _ProxyChecks:
         """Probe each member.  Raises if none is usable, and warns if only some are."""
         lookup = self._lookup  # set by `_check_scheduler`
         if isinstance(lookup, ClusterNotFound):
-            raise self._error(lookup.why, connection_errors=cluster_errors(lookup.why))
+            raise self._error(lookup.why, connection_errors=lookup.connection_errors)
         identity = self._files.identity if self._files and self._config.cert_file else None
         passed = []
         failed = []

@@ -19,8 +19,6 @@ from etcdmesos.etcd.members import (
     remote_client_url,
 )
 
-_NO_MEMBER_LIST = "cannot read from any member"
-
 
 @frozen(kw_only=True)
 class Voter:
@@ -122,10 +120,12 @@ def _with_remote_urls(voter: Voter, announced_url: str) -> Voter:
 class NotFound(EtcdMesosError):
     """The cluster cannot be located at the moment.  The message says why, in one line."""
 
-    def __init__(self, why: str, *, outdated: bool = False) -> None:
+    def __init__(self, why: str, *, outdated: bool = False, connection_errors: str = "") -> None:
         super().__init__(why)
         self.outdated = outdated
         """Whether the last cluster that was found must not be used, at least for now."""
+        self.connection_errors = connection_errors
+        """The errors of the members or schedulers that caused this, but never the master's."""
 
 
 def merge_partial_lists(
@@ -195,7 +195,7 @@ def choose_cluster(
             if cluster.voters:
                 return cluster
     outdated = bool(last_found_id) and _seems_replaced(last_found_id, current_id, cluster_ids)
-    raise NotFound(_not_found_reason(failures, cluster_ids, wanted_id), outdated=outdated)
+    raise _not_found(failures, cluster_ids, wanted_id, outdated=outdated)
 
 
 def _seems_replaced(cluster_id: str, current_id: str, responding_ids: Collection[str]) -> bool:
@@ -209,24 +209,16 @@ def _seems_replaced(cluster_id: str, current_id: str, responding_ids: Collection
     return another_is_current or only_others_respond
 
 
-def _not_found_reason(failures: Sequence[str], cluster_ids: Sequence[str], wanted_id: str) -> str:
+def _not_found(
+    failures: Sequence[str], cluster_ids: Sequence[str], wanted_id: str, *, outdated: bool
+) -> NotFound:
     """Return why the members have sent no usable list of the cluster `wanted_id`."""
     if cluster_ids and wanted_id not in cluster_ids:
-        return (
+        return NotFound(
             f"no member of cluster {wanted_id} answers; a member of cluster {cluster_ids[0]} does, "
-            "but the scheduler has not announced that cluster"
+            "but the scheduler has not announced that cluster",
+            outdated=outdated,
         )
-    if failures:
-        return f"{_NO_MEMBER_LIST}: {'; '.join(sorted(set(failures)))}"
-    return "it has no running member yet"
-
-
-def cluster_errors(why_not_found: str) -> str:
-    """Return the errors of members and schedulers in a NotFound's text, but not the master's.
-
-    A text with such errors is either "cannot read from any member: <members' errors>", or
-    "<master's error or other reason>; its scheduler: <error>".  Any other text gives "".
-    """
-    if why_not_found.startswith(_NO_MEMBER_LIST):
-        return why_not_found
-    return why_not_found.partition("its scheduler: ")[2]
+    errors = "; ".join(sorted(set(failures)))
+    why = f"cannot read from any member: {errors}" if errors else "it has no running member yet"
+    return NotFound(why, outdated=outdated, connection_errors=errors)

@@ -276,9 +276,10 @@ class Finder:
         last_known_urls = last_found.client_urls if last_found else ()
         urls = (*last_known_urls, *self._remembered_urls, *self._master.view.client_urls)
         if not urls or self._lacks_certificate(urls):
-            errors = (f"its scheduler: {error}" for error in self._schedulers.errors.values())
+            errors = self._schedulers.errors.values()
             reason = NEEDS_SCHEDULER if urls else self._master.no_members_reason
-            raise NotFound("; ".join((reason, *errors)))
+            why = "; its scheduler: ".join((reason, *errors))
+            raise NotFound(why, connection_errors="; ".join(errors))
         memory = self._unconfirmed
         if self.members_serve and (known := self._members.cluster(self._current.cluster_id)):
             # A successor or a new member would have a task.

@@ -14,6 +14,7 @@ def look_up(finder: Finder, members_serve: bool | None = None) -> ClusterFound |
         return ClusterNotFound(
             why=str(error),
             outdated=error.outdated,
+            connection_errors=error.connection_errors,
             advice=finder.advice,
             scheduler_failure=finder.scheduler_failure,
         )

@@ -320,6 +320,8 @@ class ClusterNotFound(Event):
     why: str
     outdated: bool
     """Whether the last cluster that was found must not be used, at least for now."""
+    connection_errors: str = ""
+    """The errors of the members or schedulers that caused this, but never the master's."""
     advice: Advice = field(factory=Advice)
     scheduler_failure: str = ""
     """Why the lookup did not reach the active scheduler, or "" if it did."""

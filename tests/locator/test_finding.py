@@ -224,3 +224,12 @@ def test_losing_quorum_does_not_mark_the_known_cluster_as_replaced() -> None:
     with pytest.raises(NotFound, match="cannot read from any member: a: timeout") as caught:
         choose_cluster([], ["a: timeout"], current_id=ID, last_found_id=ID)
     assert not caught.value.outdated
+
+
+@pytest.mark.parametrize(("failures", "errors"), [([], ""), (["b: y", "a: x"], "a: x; b: y")])
+def test_a_failed_choice_carries_the_errors_of_the_members(
+    failures: list[str], errors: str
+) -> None:
+    with pytest.raises(NotFound) as caught:
+        choose_cluster([], failures, current_id=ID, last_found_id=ID)
+    assert caught.value.connection_errors == errors

@@ -13,7 +13,6 @@ from etcdmesos.adapters.http.server import HttpServer
 from etcdmesos.adapters.proxy.metrics import application
 from etcdmesos.daemons.proxy.step_log import log, log_step
 from etcdmesos.errors import EtcdMesosError, Unavailable
-from etcdmesos.locator.choice import cluster_errors
 from etcdmesos.proxy.model import ClusterFound, ClusterNotFound, Model
 from etcdmesos.proxy.status import Status
 from etcdmesos.statemachine.step import Event, Step
@@ -36,7 +35,7 @@ class Monitor:
         """Update the status and log the step.  After a cluster lookup, inspect the TLS files."""
         self._status = evolve(self._status, model=step.model)
         if isinstance(event, ClusterFound | ClusterNotFound):
-            self._refresh_tls_status()
+            self._refresh_tls_status(event)
         log_step(event, before, step)
 
     def serve(self, address: tuple[str, int], framework: str, resources: ExitStack) -> None:
@@ -54,7 +53,7 @@ class Monitor:
             remedy = "correct -listen-metrics-urls, and restart the proxy"
             log.warning("running without metrics", extra={"why": str(error), "remedy": remedy})
 
-    def _refresh_tls_status(self) -> None:
+    def _refresh_tls_status(self, lookup: ClusterFound | ClusterNotFound | None = None) -> None:
         """Update the status with the TLS files' expiry and any problem, and log changes.
 
         A problem shows either in the files themselves, or in the errors of a failed cluster lookup.
@@ -64,15 +63,14 @@ class Monitor:
         if files is None:
             return
         old = self._status
-        lookup_failure = old.model.lookup_failure
         identity = files.identity()
         expiry = client_expiry(identity)
         renewed = old.certificate_expiry not in (None, expiry)
         file_problem = files.problem(datetime.now(UTC).timestamp())
         # After a renewal, the failure may be that of a lookup with the previous files.
-        if file_problem or renewed or not lookup_failure:
+        if file_problem or renewed or not isinstance(lookup, ClusterNotFound):
             self._tls_failure_cause = ""
-        elif cause := files.cause_of(cluster_errors(lookup_failure)):
+        elif cause := files.cause_of(lookup.connection_errors):
             self._tls_failure_cause = cause
         problem = file_problem or self._tls_failure_cause
         self._status = evolve(old, certificate_expiry=expiry, certificate_problem=problem)

@@ -348,8 +348,12 @@ def test_reads_of_the_master_back_off_while_there_is_no_cluster(servers: list[Se
 def test_the_error_names_an_unreachable_scheduler_as_well_as_the_master() -> None:
     """The scheduler's address may be wrong."""
     target = LookupTarget(cluster_name="c", framework_name="etcd-c", admin_urls=("127.0.0.1:2",))
-    with pytest.raises(NotFound, match=r"127\.0\.0\.1:1.*; its scheduler: .* 127\.0\.0\.1:2: .+"):
+    with pytest.raises(
+        NotFound, match=r"127\.0\.0\.1:1.*; its scheduler: .* 127\.0\.0\.1:2: .+"
+    ) as e:
         ClusterFinder(target, FixedMaster("127.0.0.1:1")).find()
+    assert "127.0.0.1:2" in e.value.connection_errors
+    assert "127.0.0.1:1" not in e.value.connection_errors  # the master has other TLS files
 
 
 def test_the_error_names_an_unreachable_master() -> None:
