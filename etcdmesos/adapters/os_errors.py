@@ -2,6 +2,8 @@
 
 import os
 
+CONNECTION_CUT = "the connection was cut before the answer was complete"
+
 
 def exists(path: os.PathLike[str]) -> bool:
     """Raises OSError if that is unknown.  `Path.exists` would return False."""

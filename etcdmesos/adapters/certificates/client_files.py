@@ -14,17 +14,17 @@ from etcdmesos.adapters.certificates.identity import (
     identity_from_files,
     validity,
 )
+from etcdmesos.adapters.os_errors import CONNECTION_CUT
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso
 
 RENEW_ADVICE = "renew it with etcd-mesos-ctl client-cert"
 _COPY_CA_ADVICE = "copy the cluster's current CA certificate from a scheduler's machine"
 _COPY_AGAIN_ADVICE = "copy the TLS files again, and make them readable for the proxy's user"
-UNKNOWN_ISSUER = re.compile(r"is not trusted: (unable to get|self.signed|certificate signature)")
+UNKNOWN_ISSUER = re.compile(r"unable to get (local )?issuer|self.signed cert|certificate signature")
+"""OpenSSL's messages for a certificate that none of the trusted CAs has signed."""
 _REJECTED = re.compile(r"alert (unknown ca|bad certificate|decrypt error|certificate \w+)")
-_CONNECTION_CLOSED = re.compile(
-    r"TLS: connection closed|connection was cut|connection reset|broken pipe"
-)
+_CONNECTION_CLOSED = re.compile(f"{re.escape(CONNECTION_CUT)}|connection reset|broken pipe")
 
 
 class ClientFiles:

@@ -26,7 +26,7 @@ from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider,
 from etcdmesos.adapters.http import connecting
 from etcdmesos.adapters.http.client_tls import wrap_in_tls
 from etcdmesos.adapters.http.pool import Connection, Pool
-from etcdmesos.adapters.os_errors import os_error_text
+from etcdmesos.adapters.os_errors import CONNECTION_CUT, os_error_text
 from etcdmesos.errors import EtcdMesosError
 
 BLOCK_BYTES = 256 * 1024
@@ -525,7 +525,7 @@ def _request_error(
     if isinstance(error, TimeoutError):
         return error_class(timeout_message + deadline.timeout_suffix())
     if isinstance(error, _CUT):
-        return error_class("the connection was cut before the answer was complete")
+        return error_class(CONNECTION_CUT)
     if isinstance(error, OSError):
         return error_class(reason_of(error))
     return BadResponse("the response is not HTTP")
