@@ -20,6 +20,8 @@ TARGETS = re.findall(r"^([a-z][\w/%-]*):", (ROOT / "Makefile").read_text(), re.M
 
 NOT_OUR_FLAGS = {"-k", "-m", "-n", "-x", "-rP", "-resumed", "-closed"}
 """Options of pytest, and endings of file names in the change log."""
+REMOVED = {"-rebuild-record", "-uninstall", "-forget-cluster", "acknowledge protection"}
+"""What the last release had, and only the changelog may name."""
 BENCH_FLAGS = {
     flag
     for script in ROOT.glob("bench/*.py")
@@ -140,7 +142,8 @@ def test_every_documented_command_flag_and_metric_exists(file):
         comments = re.findall(r"^ *#(.*)", text, re.MULTILINE)
         text = strings([load(text, file.name), comments])
     describes_benchmarks = file.name == "benchmarks.md" or file.parent.name == "bench"
-    assert not {*mistakes(text)} - (BENCH_FLAGS if describes_benchmarks else set())
+    removed = REMOVED if file.name == "changelog.md" else set()
+    assert not {*mistakes(text)} - (BENCH_FLAGS if describes_benchmarks else removed)
 
 
 @pytest.mark.parametrize(

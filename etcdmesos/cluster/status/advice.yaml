@@ -104,8 +104,8 @@ reasons:
     If it gives no cause, there are too few agents: each member needs its own.  If an agent has free
     resources that are not offered, [Mesos is withholding them](guide/mesos.md#what-is-offered)
   framework_name_taken: >-
-    If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  If the message
-    says so, delete the present record first.  If it runs another cluster, choose a different name
+    If that framework runs this cluster, the record is lost: [rebuild it](guide/runbooks.md#the-record-is-lost).  If it
+    runs another cluster, choose a different name
   frameworks_hidden: >-
     Allow the scheduler's principal to view all frameworks in the [Mesos ACLs](guide/mesos.md#access-control-lists)
   waiting_for_agents: >-
@@ -148,7 +148,7 @@ reasons:
   outsiders_vote: >-
     The scheduler cannot tell whether these external members are serving.  Either restart them, or stop them permanently
     and [declare them dead](guide/runbooks.md#members-that-mesos-has-lost-sight-of)
-  moved_out: Stop all schedulers, then [delete the record](guide/migrating.md#move-a-running-cluster-out)
+  moved_out: No action is needed.  See [moving out](guide/migrating.md#move-a-running-cluster-out) for the last step
   reseeding: No action is needed.  See [reseeding](reference/reseeding.md) for the stages
   data_gone, looking_for_data, data_may_turn_up, leftover_not_found: >-
     If the agent started before its disk was mounted, mount the disk and restart the agent.  The scheduler [looks
@@ -240,7 +240,7 @@ findings:
     means: The active scheduler has another backup target than the cluster, or none
     do: >-
       Restart the scheduler with the flags that the message names.  If you [moved the
-      backups](guide/backups.md#change-the-target), run `etcd-mesos-ctl acknowledge backup_target`
+      backups](guide/backups.md#move-to-a-new-bucket), run `etcd-mesos-ctl acknowledge backup_target`
   configuration:
     reasons: members_outdated, rollout_requires_tls, rollout_disables_tls, member_misplaced, settings_differ
     means: What runs differs from what is configured
