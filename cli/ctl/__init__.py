@@ -263,6 +263,16 @@ _RECOVER = (
             details="It compares a former member's data with the cluster.  The default is the "
             "former member with the newest data.",
             example="etcd-2 -prefix=/orders/ -put-back -dry-run"),
+    Command("rebuild", _OPERATIONS, "rebuild a lost, damaged or outdated record",
+            flags=(
+                f.Flag("force", f.boolean, False, "rebuild although nothing shows that the record "
+                       "is outdated"),
+                f.Flag("without", f.text, (), "let a waiting rebuild continue without this unread "
+                       "data, whose writes may be lost", repeatable=True, takes="NAME"),
+                DRY_RUN, WAIT, YES,
+            ), details="It archives the old record, reads the members' data, and takes the "
+            "settings from the newest backup.  It also restarts a cluster whose framework Mesos "
+            "has removed.", example="-wait"),
     Command("release", _OPERATIONS, "delete the data of former members", ("name...",),
             (DRY_RUN, YES), listed_by="volumes",
             details="This makes room for new members.  Writes that exist only in that data are "
@@ -277,16 +287,6 @@ _MIGRATE = (
             details="MEMBER is NAME=PEER_URL.  The output is the command that starts this "
             "external member.  When it has caught up, one member on Mesos is removed.",
             example="infra1=http://10.0.1.1:2380 -dry-run"),
-    Command("rebuild", _OPERATIONS, "rebuild a lost, damaged or outdated record",
-            flags=(
-                f.Flag("force", f.boolean, False, "rebuild although nothing shows that the record "
-                       "is outdated"),
-                f.Flag("without", f.text, (), "let a waiting rebuild continue without this unread "
-                       "data, whose writes may be lost", repeatable=True, takes="NAME"),
-                DRY_RUN, WAIT, YES,
-            ), details="It archives the old record, reads the members' data, and takes the "
-            "settings from the newest backup.  It also restarts a cluster whose framework Mesos "
-            "has removed.", example="-wait"),
     Command("close", _CLOSING, "stop all writes before a move to another data centre",
             flags=(DRY_RUN, RETRY_FOR),
             details="The command returns when the rest of the change log is stored and marked as "

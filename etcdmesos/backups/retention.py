@@ -30,7 +30,6 @@ TIERS: Mapping[str, Callable[[float], object]] = {
     "monthly": lambda at: units.iso(at)[: len("2026-12")],
 }
 """For each tier, a function that returns the hour, day, week or month of a Unix time."""
-_MAX_TIER_SECONDS = {"hourly": 3600, "daily": 86400, "weekly": 7 * 86400, "monthly": 31 * 86400}
 _SNAPSHOT_DELAY_SECONDS = 60.0
 """A snapshot may be this many seconds newer than its date, and then lacks the moments between."""
 

@@ -164,7 +164,7 @@ class Client:
         return change_settings(self.connection, "apply-config", {"settings": settings}, version)
 
     def reset_config(self, *, version: str = "") -> SettingsChange:
-        """Remove the applied settings, so that the schedulers' own apply again."""
+        """Replace the settings with those that the active scheduler was started with."""
         return change_settings(self.connection, "reset-config", {}, version)
 
     # Recovery

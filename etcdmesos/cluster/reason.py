@@ -88,6 +88,11 @@ class Code(enum.Enum):
         "uninstalled: run etcd-mesos-ctl restore to restore that cluster, or restart the "
         "schedulers with -start-empty={backups} to give it up and use the flag again"
     )
+    ORIGIN_FLAG_MAY_BE_OLD = (
+        "not using -restore-from, because an earlier cluster of this name has no backup, and "
+        "agents may have its data: run etcd-mesos-ctl rebuild; if no data can return, run "
+        "etcd-mesos-ctl restore {source}"
+    )
     CHECKING_FOR_BACKUPS = (
         "it is unknown whether an earlier cluster has backups: waiting[ up to {seconds:g} s] for "
         "the backup target before starting a new cluster[ ({said})][; if it stays unreadable, "
@@ -188,8 +193,8 @@ class Code(enum.Enum):
 
     # The data of former members
     DATA_LOSS = (
-        "the {operation} at {at} may have lost writes after revision {revision}: read "
-        "etcd-mesos-ctl incidents, then run etcd-mesos-ctl acknowledge"
+        "the {operation} at {at}[, or an earlier {earlier},] may have lost writes[ after revision "
+        "{revision}]: read etcd-mesos-ctl incidents, then run etcd-mesos-ctl acknowledge"
     )
     WRITES_LOST = (
         "{member} had {count:# write|# writes} that this cluster lacks: run etcd-mesos-ctl "

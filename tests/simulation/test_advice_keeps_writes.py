@@ -7,13 +7,11 @@ import re
 from itertools import combinations
 
 import pytest
-from attrs import evolve
 
-from etcdmesos.backups.source import Source
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.restore import dry_run_of_restore
 from etcdmesos.cluster.state.events import PauseAsked
-from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
+from etcdmesos.cluster.state.settings import ReseedPolicy
 from etcdmesos.cluster.status import report, v1
 from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.faults.dead_ends import GC_DELAY_SECONDS, AgentsGetNewIds
@@ -113,7 +111,7 @@ def test_the_advice_to_start_empty_names_the_machines_that_mesos_remembers():
 
 @pytest.mark.parametrize("backups_lost", [True, False])
 def test_a_failed_restore_leads_back_to_a_disk_that_was_mounted_after_the_rebuild(backups_lost):
-    """The rebuild finds no data, so the operator switches to -restore-from, which fails."""
+    """The rebuild finds no data, so the operator runs a restore, which fails."""
     world, writes = cluster_with_writes(
         cluster_size=1, backups_lost=backups_lost, **VOLUMES, **BACKUPS
     )
@@ -122,9 +120,8 @@ def test_a_failed_restore_leads_back_to_a_disk_that_was_mounted_after_the_rebuil
     wait_until(world, lambda: "was not found" in status_text(world))
     assert f"the agents' disks on {host} may have newer data" in status_text(world)
     assert world.inject(RecordLost())
-    wait_until(world, lambda: "replace -rebuild-record with -restore-from" in status_text(world))
-    missing_backup = evolve(world.settings.restore, source=Source(name="missing"))
-    world.restart_schedulers(run_mode=RunMode.RUN, restore=missing_backup)
+    wait_until(world, lambda: "run etcd-mesos-ctl restore" in status_text(world))
+    world.operator.restore("20200101T000000Z-0a0b0c0d-g1-e1")
     wait_until(world, lambda: "was abandoned" in status_text(world))
     assert f"the agents' disks on {host} may have newer data" in status_text(world)
     world.heal()

@@ -3,15 +3,13 @@
 import pytest
 from attrs import evolve
 
-from etcdmesos.cluster.queries.protections import effective_protections
 from etcdmesos.cluster.state.constraints import parse
-from etcdmesos.cluster.state.events import RecordLoaded, ReplaceAsked, ResizeAsked, RolloutAsked
+from etcdmesos.cluster.state.events import ReplaceAsked, ResizeAsked, RolloutAsked
 from etcdmesos.simulation.faults.operations import APPLIED_OPTION, REDUCED_CPUS
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
-from tests.cluster.make import CONTROLLER
 from tests.simulation.scenarios.applied_settings import (
     apply_settings,
     finding_text,
@@ -36,36 +34,38 @@ def backup_count(world):
 def test_a_finding_lasts_from_the_change_until_the_rollout_and_reset_returns_to_the_flags():
     """Three members start with 1 CPU each.
 
-    Applied settings outrank a new scheduler's flags until `config reset`.  Running members get a
+    A new scheduler's flags change nothing until `config reset`.  Running members get a
     new CPU limit only through a rollout.
     """
     world = running_cluster()
     assert "sandbox-cpu-limit 1 -> 0.9 (needs a rollout)" in apply_settings(
-        world, sandbox_cpu_limit=0.9
+        world, sandbox_cpu_limit=0.9, cluster_size=3
     )
-    restart_with_flags(world, cpus=0.5, cluster_size=5)
+    restart_with_flags(world, sandbox_cpu_limit=0.5, cluster_size=5)
     assert "etcd-3 (cpus 1 -> 0.9): run etcd-mesos-ctl rollout start" in finding_text(world)
     assert cpus(world) == [1.0] * 3
     world.operator.send(RolloutAsked, action="start")
     run_until(world, lambda: cpus(world) == [0.9] * 3 and saved_record(world).rollout is None)
-    assert finding_text(world) == ""
+    assert finding_text(world).endswith("config set cluster-size=5 sandbox-cpu-limit=0.5")
 
     world.operator.reset_config()
     run_until(world, lambda: cpus(world) == [0.9] * 3 + [0.5] * 2)  # the flags add two members
     assert "(cpus 0.9 -> 0.5)" in finding_text(world)
 
 
-def test_a_successor_with_other_options_is_a_finding_without_applied_settings():
+def test_a_successor_with_other_options_is_only_a_finding():
     """The new scheduler's flags have an etcd option that the running members lack."""
     world = running_cluster()
-    restart_with_flags(world, etcd_options=(f"--{APPLIED_OPTION}",))
-    assert f"(with --{APPLIED_OPTION})" in finding_text(world)
+    restart_with_flags(world, etcd_option=(APPLIED_OPTION,))
+    assert APPLIED_OPTION in finding_text(world)
+    assert "rollout" not in finding_text(world)
 
 
 def test_members_whose_spread_violates_a_new_constraint_are_replaced_as_advised():
     """All three members start in one zone, and the new constraint requires three zones."""
     world = running_cluster(agents=9, zones=3, constraints="@zone:CLUSTER")
     apply_settings(world, constraints=("@zone:GROUP_BY:3",))
+    restart_with_flags(world, constraints=())
     # The oracles must check placements against the new constraint, too.
     world.ledger.settings = evolve(world.ledger.settings, constraints=parse("@zone:GROUP_BY:3"))
     for name in ("etcd-3", "etcd-2"):
@@ -110,22 +110,17 @@ def test_a_file_that_undoes_a_resize_is_pointed_out_once(applied_before):
     assert "applied the settings: cluster-size 1 -> 3" in apply_settings(world, cluster_size=3)
 
 
-def test_a_reverted_size_takes_effect_but_does_not_undo_the_resize_command():
-    """The flag -cluster-size may return to an earlier value.
-
-    But after `resize 4`, a value that was used before is only reported in a finding.
-    """
-    world = running_cluster(size=5)
-    for size in (3, 5, 3):
+def test_the_size_flag_only_grows_a_cluster_and_only_until_a_command_has_set_the_size():
+    world = running_cluster()
+    for size in (5, 3):
         restart_with_flags(world, cluster_size=size)
-        run_until(world, lambda size=size: len(saved_record(world).members) == size)
-    run_until(world, lambda: phase(world) == "healthy")
+        assert len(saved_record(world).members) == 5
     world.operator.send(ResizeAsked, size=4)
     run_until(world, lambda: saved_record(world).target_size == 4)
     for size in (3, 5):
         restart_with_flags(world, cluster_size=size)
         assert saved_record(world).target_size == 4
-        assert finding_text(world).endswith(f"run etcd-mesos-ctl resize {size}")
+        assert finding_text(world).endswith(f"config set cluster-size={size}")
 
 
 def test_a_cluster_that_fits_on_no_agents_starts_once_the_settings_fit():
@@ -152,7 +147,9 @@ def test_the_change_log_can_be_turned_off_and_on():
     The `follower` is the part of the scheduler that reads etcd's changes and stores that log.
     """
     world = running_cluster(**BACKUPS)
-    assert "acknowledge protection" in apply_settings(world, change_log_interval=0.0)
+    assert "a restore can lack the writes of the last 1h" in apply_settings(
+        world, change_log_interval=0.0
+    )
     run_until(world, lambda: world.scheduler.model.follower.tail is None)  # it has stopped reading
     world.run(20.0)
     assert world.scheduler.model.follower.phase == "waiting"
@@ -169,7 +166,7 @@ def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
         world.mesos.power_off(executors_by_member(world)[name].container.host.name)
     world.run(15.0)
     assert "refused: -change-log-interval=0" in apply_settings(world, change_log_interval=0.0)
-    assert saved_record(world).config is None  # nothing was applied
+    assert saved_record(world).config.change_log_interval == 5.0
     assert "auto-reseed true -> false" in apply_settings(world, auto_reseed=False)
     world.run(400.0)  # long enough for an automatic reseed
     assert saved_record(world).reseeds == ()
@@ -178,21 +175,14 @@ def test_settings_change_without_a_quorum_but_the_change_log_stays_on():
 def test_one_member_per_agent_is_refused_while_members_share_one():
     """Three members run on two agents.
 
-    `config apply` refuses the setting, and a new scheduler that has it as a flag exits with status
-    2 when it loads the record.
+    `config apply` refuses the setting, and a new scheduler's flag has no effect.
     """
     world = running_cluster(agents=2, single_instance=False)
     assert "refused: two members run on one agent" in apply_settings(
         world, single_instance_per_slave=True
     )
-    successor = CONTROLLER.start(evolve(world.settings, single_instance_per_agent=True))
-    [exit_command] = CONTROLLER.step(
-        successor, RecordLoaded(record=saved_record(world)), 0.0
-    ).commands
-    assert (exit_command.status, "-single-instance-per-slave=false" in exit_command.reason) == (
-        2,
-        True,
-    )
+    restart_with_flags(world, single_instance_per_slave=True)
+    assert not world.scheduler.model.settings.single_instance_per_agent
 
 
 def test_a_quota_below_the_size_of_the_database_is_refused():
@@ -200,30 +190,12 @@ def test_a_quota_below_the_size_of_the_database_is_refused():
     assert "refused: no member can" in apply_settings(world, etcd_option=("quota-backend-bytes=1",))
 
 
-@pytest.mark.parametrize("loses_record", [False, True])
-def test_an_applied_protection_stays_until_a_weaker_one_is_acknowledged(loses_record):
-    """The operator applies -auto-reseed=false, while the flags have the weaker value true.
-
-    It stays in effect if the record is lost, because a backup has it, or if a later file omits it.
-    """
+def test_a_backup_carries_the_settings_through_a_loss_of_the_record():
     world = running_cluster(**BACKUPS)
     before = backup_count(world)
-    apply_settings(world, auto_reseed=False)
-    if loses_record:
-        run_until(world, lambda: backup_count(world) > before)
-        world.inject(RecordLost(pick=0, seconds=0.0))
-        settle(world)
-    else:
-        assert "set -auto-reseed=false, or accept" in apply_settings(world)
-    assert "-auto-reseed=false" in finding_text(world, "protection")
-    assert effective_protections(world.scheduler.model).manual_reseed
-    world.operator.acknowledge_protection()
-    world.run(1.0)
-    assert not effective_protections(world.scheduler.model).manual_reseed
-
-
-def test_without_backups_the_response_warns_that_only_the_record_has_a_protection():
-    """Backups keep a copy of safety settings such as -auto-reseed.  This cluster takes none."""
-    assert "a lost record loses -auto-reseed=false" in apply_settings(
-        running_cluster(), auto_reseed=False
-    )
+    apply_settings(world, auto_reseed=False, backup_keep="30d", member_timeout=90.0)
+    applied = saved_record(world).config
+    run_until(world, lambda: backup_count(world) > before)
+    world.inject(RecordLost(pick=0, seconds=0.0))
+    settle(world)
+    assert saved_record(world).config == applied

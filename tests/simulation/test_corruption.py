@@ -5,13 +5,13 @@ from typing import Any
 import pytest
 
 from etcdmesos.cluster.health.availability import availability
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.simulated.etcd.state import CORRUPT
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios import corruption as scenarios
 from tests.simulation.scenarios.corruption import DAMAGED, cluster_with_comparisons, damage, etcd_of
+from tests.simulation.scenarios.lost_records import request_rebuild
 from tests.simulation.scenarios.migrations import a_cluster_is_moved_out
 from tests.simulation.scenarios.quorum_risks import (
     executors_by_member,
@@ -245,7 +245,7 @@ def test_a_rebuild_keeps_a_removed_members_data_only_if_no_majority_agrees(
     for name, key in zip(damaged, list(world.ledger.acknowledged)[1:], strict=False):
         etcd_of(world, name).corrupt_value(key)
     world.inject(RecordLost())
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     world.run(15.0)
     assert saved_record(world).members
     assert [leftover.name for leftover in saved_record(world).leftovers] == kept

@@ -1,6 +1,5 @@
 """On a volume, later tasks find the data that a reseed has set aside."""
 
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.addresses import AddressesChanged
 from etcdmesos.simulation.faults.records import RecordLostInPowerCut, RecordRolledBack
 from etcdmesos.simulation.schedule import healthy
@@ -10,6 +9,7 @@ from tests.simulation.scenarios.dead_ends import (
     served_keys,
     wait_until,
 )
+from tests.simulation.scenarios.lost_records import request_rebuild
 from tests.simulation.scenarios.quorum_risks import saved_record
 
 
@@ -36,7 +36,7 @@ def test_a_reseed_that_repeats_a_lost_generation_keeps_the_newer_data():
     for pick in range(2):
         assert world.inject(RecordLostInPowerCut(pick=15, seconds=10.0))
         world.run(20.0)
-        world.restart_schedulers(run_mode=RunMode.REBUILD)
+        request_rebuild(world)
         wait_until(world, lambda: healthy(world))
         assert saved_record(world).generation == 200
         assert world.inject(AddressesChanged(pick=pick, seconds=1.0))

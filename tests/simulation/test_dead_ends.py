@@ -11,8 +11,7 @@ from attrs import evolve
 from etcdmesos.backups.source import Source
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.availability import State
-from etcdmesos.cluster.state.events import ForgetAsked
-from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.state.events import ForgetAsked, UninstallAsked
 from etcdmesos.simulation.facts import ClusterAnnounced
 from etcdmesos.simulation.faults import dead_ends as faults
 from etcdmesos.simulation.faults.addresses import AddressesChanged
@@ -31,6 +30,7 @@ from tests.simulation.scenarios.dead_ends import (
     status_text,
     wait_until,
 )
+from tests.simulation.scenarios.lost_records import request_rebuild
 from tests.simulation.scenarios.quorum_risks import saved_record
 
 BACKUPS = {"backup_interval": 1800.0, "change_log_interval": 2.0}
@@ -118,7 +118,7 @@ def test_an_uninstall_names_the_members_whose_agents_have_new_ids(noticed):
     world, _ = cluster_with_writes()
     assert world.inject(faults.AgentsGetNewIds(pick=ALL, seconds=0.0))
     wait_until(world, lambda: not noticed or "new ID" in status_text(world))
-    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
+    world.operator.send(UninstallAsked, cluster=world.settings.cluster_name, without_backup=True)
     world.run(120.0)
     assert etcds_without_agent(world)
     assert "etcd-3-1 may still run" in status_text(world)
@@ -383,7 +383,7 @@ def test_a_rebuild_after_a_power_cut_restarts_the_majority_whose_tasks_have_fail
     """
     world, _ = cluster_with_writes(reseed_policy="timeout", **VOLUMES)
     assert world.inject(faults.RecordLostWithAgentGone())
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     assert_recovers(world)
 
 

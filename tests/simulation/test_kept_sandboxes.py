@@ -3,11 +3,11 @@
 import pytest
 
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.local_mesos.model.resources import Resources
 from etcdmesos.simulation.faults.records import RecordLost
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
+from tests.simulation.scenarios.lost_records import request_rebuild
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 from tests.simulation.scenarios.returning_data import cluster_with_recent_writes
 
@@ -47,7 +47,7 @@ def test_members_restart_with_their_data_whenever_their_agents_have_room(trouble
         world.mesos.fail_over()
     elif trouble == "record":
         world.inject(RecordLost(pick=0, seconds=0.0))
-        world.restart_schedulers(run_mode=RunMode.REBUILD)
+        request_rebuild(world)
     elif trouble == "launches":
         for host in world.mesos.agents:
             world.mesos.fail_next_launch(host, 4)

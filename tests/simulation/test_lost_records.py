@@ -1,16 +1,13 @@
-"""-rebuild-record brings a cluster back from its disks when no quorum runs."""
+"""`rebuild` brings a cluster back from its disks when no quorum runs."""
 
 from typing import Any
 
 import pytest
-from attrs import evolve
 
-from etcdmesos.backups.source import Source
 from etcdmesos.cluster.lost_record.building import SKIPPED_GENERATIONS
 from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import REVISION_BUMP
-from etcdmesos.cluster.state.events import ReplaceAsked
-from etcdmesos.cluster.state.settings import ReseedPolicy, RunMode
+from etcdmesos.cluster.state.events import ReplaceAsked, UninstallAsked
 from etcdmesos.cluster.status.report import stats
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.faults.masters import MasterFailsOver
@@ -27,6 +24,7 @@ from tests.simulation.scenarios.lost_records import (
     lose_power_and_record,
     member_hosts,
     only_the_volumes_are_left,
+    request_rebuild,
     reseed_without_two_members,
     the_operator_waits_for_advice,
 )
@@ -65,7 +63,7 @@ def test_rebuilding_lost_scheduler_state_restarts_the_members_from_their_volumes
     The agents return with new IDs, so only the volumes show that the cluster existed.
     """
     world = only_the_volumes_are_left(**options)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     assert_restarted_with_every_write(world)
     # The members are the original ones: etcd-1, etcd-2 and so on.
     assert [m.number for m in saved_record(world).members] == [
@@ -85,7 +83,7 @@ def test_a_record_is_rebuilt_while_the_largest_cluster_has_an_eighth_member():
     hosts = member_hosts(world)
     assert len(hosts) == 8
     lose_power_and_record(world, hosts, hosts)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     assert_restarted_with_every_write(world)
     assert world.settings.cluster_size == len(saved_record(world).members) == 7
 
@@ -105,7 +103,7 @@ def test_stats_list_member_volumes_after_the_scheduler_loses_its_state() -> None
     world.restart_schedulers()
     run_until(world, lambda: world.scheduler.model and len(listed_volumes()) == len(kept))
     assert listed_volumes() == kept
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     run_until(world, lambda: world.scheduler.model and world.scheduler.model.record.leftovers)
     assert listed_volumes() == kept
 
@@ -122,19 +120,19 @@ def test_rebuilding_scheduler_state_restarts_members_whose_tasks_mesos_still_lis
     world = cluster_on_volumes(volume_size=volume_size)
     hosts = member_hosts(world)[running:]
     lose_power_and_record(world, hosts, hosts)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     assert_restarted_with_every_write(world)
 
 
 def test_members_restart_from_their_volumes_after_the_scheduler_loses_its_state() -> None:
     """The record is lost in a power cut.
 
-    Only after 620 s does the operator follow the status's advice to use -rebuild-record.
+    Only after 620 s does the operator follow the status's advice to run `rebuild`.
     """
     assert_restarted_with_every_write(the_operator_waits_for_advice())
 
 
-def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_flag() -> None:
+def test_next_scheduler_finishes_rebuilding_lost_state_without_another_command() -> None:
     """All three machines lose power, the record is lost, and only two machines return.
 
     The simulated operator starts the rebuild, which waits for etcd-3.
@@ -144,7 +142,7 @@ def test_next_scheduler_finishes_rebuilding_lost_state_even_without_the_rebuild_
     lose_power_and_record(world, hosts, hosts[:2])
     world.run(30.0)
     assert "to read the data of etcd-3" in status_text(world)
-    world.restart_schedulers(run_mode=RunMode.RUN)
+    world.restart_schedulers()
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))  # a cluster serves
     assert_restarted_with_every_write(world)
 
@@ -160,7 +158,7 @@ def test_a_rebuild_retries_unreadable_data_less_and_less_often(restart: bool) ->
     [host] = member_hosts(world)
     world.mesos.fail_next_launch(host, 1000)  # the next 1000 launches fail
     lose_power_and_record(world, [host], [host])
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     world.run(600.0)
     world.mesos.fail_next_launch(host, 1000)
     world.run(600.0)
@@ -185,7 +183,7 @@ def test_scheduler_state_recovery_does_not_wait_for_an_obsolete_task() -> None:
     lose_power_and_record(world, hosts, hosts[:2])
     world.hosts[late].disk.unmount()
     world.mesos.power_on(late)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     run_until(world, lambda: any(copy.member.data_gone for copy in saved_record(world).leftovers))
     world.run(2.0)  # the agent would repeat an unacknowledged update
     world.mesos.power_off(late)
@@ -215,80 +213,50 @@ def test_scheduler_state_recovery_waits_for_all_members() -> None:
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))  # a cluster serves
 
 
-def rebuild_with_weaker_flags(**protections: Any) -> World:
-    """Start a rebuild in which only the backups have `protections`, and etcd-3 stays off."""
+def rebuild_with_weaker_flags(**settings: Any) -> World:
+    """Start a rebuild in which only the backups have `settings`, and etcd-3 stays off."""
     world = cluster_on_volumes(backup_interval=1800.0)
-    hosts, weaker = member_hosts(world), world.settings
-    world.restart_schedulers(**protections)
-    world.run(20.0)
-    world.operator.back_up()
-    world.run(20.0)
-    world.restart_schedulers(**{name: getattr(weaker, name) for name in protections})
+    hosts = member_hosts(world)
+    world.operator.set_config(**settings)
+    world.run(40.0)
     lose_power_and_record(world, hosts, hosts[:2])
-    world.run(3 * RESEED_TIMEOUT)
+    world.run(2 * RESEED_TIMEOUT)
     return world
 
 
 def test_scheduler_state_recovery_uses_the_reseed_policy_stored_in_backups() -> None:
-    """The record is lost, and etcd-3 stays off.
-
-    The flags say -reseed-policy=timeout, but the backups say `proven`.  The rebuild waits until the
-    operator accepts the weaker policy.
-    """
-    world = rebuild_with_weaker_flags(reseed_policy=ReseedPolicy.PROVEN)
-    assert "acknowledge protection" in status_text(world)
+    """The flags say -reseed-policy=timeout, but the backups say `proven`.  So the rebuild waits
+    until the operator gives etcd-3 up, which leaves the policy as it is."""
+    world = rebuild_with_weaker_flags(reseed_policy="proven")
+    assert "etcd-mesos-ctl rebuild -without=etcd-3" in status_text(world)
     assert not saved_record(world).members
-    world.operator.acknowledge_protection()
+    world.operator.rebuild("etcd-3")
     run_until(world, lambda: bool(world.observer.copies.serving_cluster()[0]))
-    assert not saved_record(world).protections.proven_reseed
+    assert saved_record(world).config.reseed_policy == "proven"
 
 
 def test_scheduler_state_recovery_uses_the_reseed_timeout_stored_in_backups() -> None:
-    """The record is lost, and etcd-3 stays off.
-
-    The flags have a -reseed-timeout of 40 s, but the backups have 300 s.  The helper returns after
-    120 s, when the rebuild must still be waiting.
-    """
+    """The flags have a -reseed-timeout of 40 s, but the backups have 300 s.  The helper returns
+    after 80 s, when the rebuild must still be waiting."""
     world = rebuild_with_weaker_flags(reseed_timeout=300.0)
     assert not saved_record(world).members
-    world.run(240.0)
+    world.run(280.0)
     assert saved_record(world).members
 
 
-def test_the_reseed_policy_survives_a_scheduler_restart_during_state_recovery() -> None:
-    """The record is lost, and the rebuild waits for the third machine.
-
-    The next scheduler has a weaker policy, but the rebuilt record must keep `proven`.
-    """
-    world = cluster_on_volumes(reseed_policy="proven")
+def test_the_settings_are_recovered_once_backups_become_readable() -> None:
+    """The record is lost, and only the unreadable backups have -auto-reseed=false."""
+    world = cluster_on_volumes(backup_interval=1800.0)
     hosts = member_hosts(world)
-    lose_power_and_record(world, hosts, hosts[:2])
-    world.run(30.0)
-    world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
-    world.mesos.power_on(hosts[2])
-    run_until(world, lambda: bool(saved_record(world).members))
-    assert saved_record(world).protections.proven_reseed
-
-
-def test_safety_settings_are_recovered_once_backups_become_readable() -> None:
-    """The record is lost, and only the unreadable backups have -auto-reseed=false.
-
-    The operator accepts a weaker -reseed-policy meanwhile, which must not discard that other
-    setting.
-    """
-    world = cluster_on_volumes(backup_interval=1800.0, auto_reseed=False)
-    hosts = member_hosts(world)
+    world.operator.set_config(auto_reseed=False)
+    world.run(40.0)
     world.storage.bare = True  # the backup target is unmounted, and looks empty
-    world.restart_schedulers(auto_reseed=True, reseed_policy=ReseedPolicy.PROVEN)
-    lose_power_and_record(world, hosts, hosts[:2])
+    lose_power_and_record(world, hosts, hosts)
     world.run(30.0)
-    world.restart_schedulers(reseed_policy=ReseedPolicy.TIMEOUT)
-    world.run(20.0)
-    world.operator.acknowledge_protection()
-    run_until(world, lambda: not saved_record(world).protections.proven_reseed)
-    assert not saved_record(world).protections.manual_reseed
+    run_until(world, lambda: phase(world) == "healthy")
+    assert saved_record(world).config.auto_reseed
     world.storage.bare = False
-    run_until(world, lambda: saved_record(world).protections.manual_reseed)
+    run_until(world, lambda: not saved_record(world).config.auto_reseed)
 
 
 @pytest.mark.parametrize("volume_size", [0.0, 512.0])
@@ -298,9 +266,8 @@ def test_operator_can_restore_a_backup_if_scheduler_state_and_all_member_data_ar
     world = cluster_on_volumes(agents=6, backup_interval=1800.0, volume_size=volume_size)
     lose_power_and_record(world, member_hosts(world), [])  # no machine returns
     world.run(3 * RESEED_TIMEOUT)
-    assert "replace -rebuild-record with -restore-from=latest" in status_text(world)
-    restore = evolve(world.settings.restore, source=Source())  # -restore-from=latest
-    world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+    assert "run etcd-mesos-ctl restore latest" in status_text(world)
+    world.operator.restore()
     world.run(90.0)
     assert phase(world) == "healthy", status_text(world)
     assert saved_record(world).restores
@@ -510,7 +477,7 @@ def test_data_of_exited_tasks_survives_a_scheduler_state_rollback(
 def test_a_rebuild_finds_the_sandboxes_of_unacknowledged_exits_after_a_reboot() -> None:
     world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True)
     world.records.restore(None)  # deletes the record
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     assert_restarted_with_every_write(world)
 
 
@@ -522,7 +489,7 @@ def test_scheduler_state_recovery_fails_if_no_member_data_is_found() -> None:
     """
     world = cluster_whose_tasks_exited(volume_size=0.0, new_master=True, reboot=True, new_id=True)
     world.records.restore(None)  # deletes the record
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     world.run(700.0)  # the new master waits ten minutes for the former IDs
     assert "the record cannot be rebuilt" in status_text(world)
     assert not executors_by_member(world)
@@ -538,7 +505,7 @@ def test_a_rebuild_does_not_take_unacknowledged_exits_for_running_tasks() -> Non
     world.mesos.kill_master()
     lose_power_and_record(world, hosts, hosts[:2])
     world.mesos.start_master()
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     world.run(3 * RESEED_TIMEOUT)
     assert world.observer.copies.serving_cluster()[0], status_text(world)  # a cluster serves
 
@@ -552,7 +519,7 @@ def test_a_rebuild_advises_no_restore_while_a_new_master_waits_for_agents() -> N
     world.hosts[hosts[0]].disk.unmount()
     world.mesos.power_on(hosts[0])
     world.mesos.start_master()
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     run_until(world, lambda: any(copy.member.data_gone for copy in saved_record(world).leftovers))
     assert "waiting for 2 agents to register" in status_text(world)
     assert "-restore-from" not in status_text(world)
@@ -574,7 +541,7 @@ def test_a_second_rebuild_skips_the_generations_of_the_first() -> None:
         world.mesos.fail_over()
         world.run(30.0)
         lose_power_and_record(world, hosts, hosts)
-        world.restart_schedulers(run_mode=RunMode.REBUILD)
+        request_rebuild(world)
         world.run(3 * RESEED_TIMEOUT)
         assert phase(world) == "healthy", status_text(world)
         generations.append(saved_record(world).generation)
@@ -591,8 +558,7 @@ def test_a_restore_after_a_rebuild_repeats_no_revision_of_a_lost_reseed() -> Non
     lose_power_and_record(world, member_hosts(world), [])
     world.storage.bare = False
     world.run(3 * RESEED_TIMEOUT)
-    restore = evolve(world.settings.restore, source=Source())  # -restore-from=latest
-    world.restart_schedulers(run_mode=RunMode.RUN, restore=restore)
+    world.operator.restore()
     run_until(world, lambda: bool(saved_record(world).restores))
     restored = saved_record(world).restores[-1]
     assert restored.revision + restored.bump > lost_revision
@@ -603,8 +569,8 @@ def test_a_rebuild_without_data_or_backups_advises_an_uninstall() -> None:
     world = cluster_on_volumes()
     lose_power_and_record(world, member_hosts(world), [])
     world.run(3 * RESEED_TIMEOUT)
-    assert "-uninstall=" in status_text(world)
-    world.restart_schedulers(run_mode=RunMode.UNINSTALL)
+    assert "run etcd-mesos-ctl uninstall" in status_text(world)
+    world.operator.send(UninstallAsked, cluster=world.settings.cluster_name)
     world.run(120.0)
     assert "mark them gone" in status_text(world)
     world.operator.give_up_lost_agents()
@@ -617,8 +583,8 @@ def test_the_members_of_a_removed_framework_restart_with_their_data(volume_size:
     removed = saved_record(world).framework_id
     world.mesos.remove_framework(removed)
     world.run(60.0)
-    assert "-rebuild-record" in status_text(world)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    assert "etcd-mesos-ctl rebuild" in status_text(world)
+    world.operator.rebuild()
     world.run(60.0)
     assert phase(world) == "healthy", status_text(world)
     # The new framework's record can be rebuilt, too.

@@ -1,29 +1,35 @@
-"""A rebuild says what has happened to the applied settings, and never shrinks the cluster."""
+"""A rebuild says where the settings come from, and never shrinks the cluster."""
 
 import pytest
 
-from etcdmesos.cluster.state.events import ApplyConfigAsked, RolloutAsked
-from etcdmesos.cluster.state.settings import RunMode
+from etcdmesos.cluster.state.events import AcknowledgeAsked
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.history import history_of
-from etcdmesos.simulation.facts import Stepped
+from etcdmesos.cluster.status.why import why
+from etcdmesos.simulation.facts import Stepped, WriteAcknowledged
 from etcdmesos.simulation.faults.machines import EverybodyEnds
-from etcdmesos.simulation.faults.records import RecordLost
+from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
+from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.applied_settings import (
     apply_settings,
     finding_text,
     restart_with_flags,
     running_cluster,
 )
+from tests.simulation.scenarios.lost_records import (
+    cluster_on_volumes,
+    request_rebuild,
+    reseed_without_two_members,
+)
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
 
 
 def grow_to_five(world):
-    """Apply a larger size and another setting, and return what `config export` would save."""
+    """Apply a larger size and another setting."""
     apply_settings(world, cluster_size=5, member_timeout=90.0)
     run_until(world, lambda: len(member_names(world)) == 5 and phase(world) == "healthy")
-    return saved_record(world).config
 
 
 def member_names(world):
@@ -44,42 +50,30 @@ def collect_rebuild_warnings(world):
 
 
 def rebuild_record(world):
-    """Start a scheduler with -rebuild-record, and return its warning once it is healthy."""
+    """Run `rebuild`, and return its warning once it is healthy."""
     warnings = collect_rebuild_warnings(world)
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     run_until(world, lambda: warnings and phase(world) == "healthy")
     [warning] = warnings
     assert (warning.kind, warning.warning) == (HistoryKind.RECORD, True)
     return warning.text
 
 
-def assert_export_can_be_applied(world, exported):
-    """Take the runbook's remaining steps: apply the exported file, and run a rollout."""
-    world.operator.send(ApplyConfigAsked, settings=exported)
-    world.run(1.0)
-    assert saved_record(world).config == exported
-    assert world.scheduler.model.settings.config.member_timeout == 90.0
-    world.operator.send(RolloutAsked, action="start")
-    world.run(1.0)
-    run_until(world, lambda: saved_record(world).rollout is None and phase(world) == "healthy")
-    assert finding_text(world) == ""
-
-
 @pytest.mark.parametrize("has_quorum", [True, False])
-def test_reports_the_lost_settings_and_accepts_the_exported_file(has_quorum):
-    """The operator applies a size of 5 and a -member-timeout of 90 s, and exports those
-    settings."""
-    world = running_cluster()
-    exported, members = grow_to_five(world), member_names(world)
+@pytest.mark.parametrize("backup_interval", [0.0, 3600.0])
+def test_the_settings_come_from_a_backup_or_are_reported_as_lost(has_quorum, backup_interval):
+    """The operator applies a size of 5 and a -member-timeout of 90 s."""
+    world = running_cluster(backup_interval=backup_interval)
+    grow_to_five(world)
+    world.run(90.0)
+    members = member_names(world)
     if not has_quorum:
         world.inject(EverybodyEnds(pick=0, seconds=0.0))
     world.records.restore(None)  # deletes the record
 
     warning = rebuild_record(world)
-    assert "cluster size of 5; any applied settings were lost" in warning
-    assert "config apply with the file from config export" in warning
-    assert world.scheduler.model.settings.config.member_timeout != 90.0
-    assert_export_can_be_applied(world, exported)
+    assert ("size of 5; no backup had the cluster's settings" in warning) == (not backup_interval)
+    assert (saved_record(world).config.member_timeout == 90.0) == bool(backup_interval)
     assert member_names(world) == members
 
 
@@ -95,10 +89,10 @@ def test_the_smaller_size_in_the_file_does_not_shrink_the_cluster_after_a_rebuil
     rebuild_record(world)
 
     later_warnings = collect_rebuild_warnings(world)
-    restart_with_flags(world, run_mode=RunMode.RUN, cluster_size=3, cluster_size_given=True)
+    restart_with_flags(world, cluster_size=3)
     world.run(120.0)
     assert member_names(world) == members
-    assert finding_text(world).startswith("-cluster-size=3 is not in effect")
+    assert finding_text(world).endswith("config set cluster-size=3")
     assert later_warnings == []
 
 
@@ -110,12 +104,12 @@ def test_reports_that_an_outdated_record_has_left_its_settings():
     world = running_cluster()
     apply_settings(world, cluster_size=3, member_timeout=70.0)
     outdated = world.records.history[-1]
-    exported, members = grow_to_five(world), member_names(world)
+    grow_to_five(world)
+    members = member_names(world)
     world.records.restore(outdated)
 
-    assert "cluster size of 5; the applied settings come from the record" in rebuild_record(world)
-    assert saved_record(world).config.cluster_size == 5
-    assert_export_can_be_applied(world, exported)
+    assert "cluster size of 5; no backup had" in rebuild_record(world)
+    assert saved_record(world).config.member_timeout == 70.0
     assert member_names(world) == members
 
 
@@ -130,3 +124,36 @@ def test_the_simulated_operator_returns_to_the_size_that_it_wants():
     world.inject(RecordLost(pick=0, seconds=0.0))
     settle(world)
     run_until(world, lambda: len(member_names(world)) == 3)
+
+
+def test_a_rebuild_repeats_the_warning_of_a_reseed_that_was_lost_with_the_record():
+    world = cluster_on_volumes(agents=6)
+    world.records.restore(None)
+    rebuild_record(world)
+    assert finding_text(world, "data_loss") == ""
+
+    reseed_without_two_members(world)
+    world.records.restore(None)
+    rebuild_record(world)
+    assert "or an earlier reseed or restore, may have lost" in finding_text(world, "data_loss")
+    world.operator.send(AcknowledgeAsked)
+    world.run(1.0)
+    assert finding_text(world, "data_loss") == ""
+
+
+def test_a_restore_flag_is_not_used_again_when_its_cluster_has_left_no_backup():
+    """The record is lost in a power cut, just after the restore and its first writes."""
+    world = World(Options(seed=1, restore_from=True, backup_interval=1800.0, keeps_sandboxes=True))
+    world.start()
+    run_until(world, lambda: world.ledger.saved_record and saved_record(world).restore)
+    world.when(
+        WriteAcknowledged, 1, lambda: world.inject(RecordLostInPowerCut(pick=0, seconds=1.0))
+    )
+    run_until(world, lambda: "not using -restore-from" in why_now(world))
+    settle(world)
+    assert not saved_record(world).restores
+
+
+def why_now(world):
+    model = world.scheduler.model
+    return why(model, world.scheduler.now) if model else ""

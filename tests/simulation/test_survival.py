@@ -165,7 +165,7 @@ def test_the_record_in_its_default_place_survives_a_power_cut(master):
 def test_losing_scheduler_state_causes_no_downtime_or_lost_writes():
     result = survival_of("record", advise=False, **FEW_PROBES, **ZOOKEEPER)
     assert (result.seconds_without_writes, result.lost_writes) == (0, 0)
-    assert result.operator_actions == ("-rebuild-record",)
+    assert result.operator_actions == ("rebuild",)
 
 
 @pytest.mark.parametrize("timeout", [120, DAY])
@@ -176,7 +176,7 @@ def test_mesos_kills_the_cluster_if_schedulers_are_down_beyond_the_failover_time
     """
     result = survival_of("schedulers", failover_timeout_seconds=timeout, **ZOOKEEPER, **FEW_PROBES)
     assert result.seconds_without_writes < math.inf
-    assert result.operator_actions == ("-rebuild-record",)
+    assert result.operator_actions == ("rebuild",)
     assert result.advice.flags == "-failover-timeout-seconds=7d"
 
 
@@ -195,7 +195,7 @@ def test_an_even_size_or_a_single_member_is_advised_three_members(failure, size)
 def test_a_zone_takes_a_scheduler_with_its_record_file():
     """The record is a file on the scheduler's machine, which is in the lost zone."""
     result = survival_of("zone", zk_framework_persist="file:///var/lib/record", **FEW_PROBES)
-    assert result.operator_actions == ("new scheduler", "-rebuild-record")
+    assert result.operator_actions == ("new scheduler", "rebuild")
     assert result.advice.flags == "-zk-framework-persist=URL"
 
 

@@ -1,9 +1,7 @@
 """Tests of failovers and uninstalls in a world with an active and a standby scheduler."""
 
 import pytest
-from attrs import evolve
 
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.base import Fault
 from etcdmesos.simulation.faults.masters import MasterFailsOver
 from etcdmesos.simulation.faults.schedulers import (
@@ -13,7 +11,7 @@ from etcdmesos.simulation.faults.schedulers import (
     SessionExpires,
 )
 from etcdmesos.simulation.options import Options
-from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.schedule import settle, uninstall
 from etcdmesos.simulation.world import World
 
 SESSION_SECONDS = 4.0
@@ -80,13 +78,12 @@ def test_a_scheduler_that_was_replaced_while_cut_off_exits_and_changes_nothing()
     settle(world)
 
 
-def test_an_uninstall_leaves_no_scheduler_state_executor_or_etcd_process() -> None:
+def test_an_uninstall_leaves_no_executor_or_etcd_and_restarted_schedulers_start_none() -> None:
     world = healthy_world()
-    world.settings = evolve(world.settings, run_mode=RunMode.UNINSTALL)
-    for scheduler in world.schedulers:
-        scheduler.kill()
-    world.run(60.0)
-    assert world.ledger.saved_record is None
+    uninstall(world)
+    world.restart_schedulers()
+    world.run(120.0)
+    assert world.scheduler.model.framework_uninstalled
     assert world.mesos.executors() == ()
     assert not world.etcd.processes
 

@@ -2,7 +2,6 @@
 
 import pytest
 
-from etcdmesos.cluster.state.settings import RunMode
 from etcdmesos.simulation.faults.dead_ends import (
     GC_DELAY_SECONDS,
     AgentsGetNewIds,
@@ -19,6 +18,7 @@ from tests.simulation.scenarios.dead_ends import (
     served_keys,
     wait_until,
 )
+from tests.simulation.scenarios.lost_records import request_rebuild
 from tests.simulation.scenarios.quorum_risks import saved_record
 from tests.simulation.scenarios.slow_members import leader
 
@@ -113,7 +113,7 @@ def test_a_learner_that_a_rebuilt_record_lacks_keeps_its_volume_while_etcd_lists
         executor.kill()
     world.run(10.0)
     assert world.inject(RecordLost(pick=0, seconds=0.0))
-    world.restart_schedulers(run_mode=RunMode.REBUILD)
+    request_rebuild(world)
     world.run(5.0)
     wait_until(world, lambda: saved_record(world).served)
     assert [leftover.name for leftover in saved_record(world).leftovers] == ["etcd-4"]

@@ -20,7 +20,7 @@ from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
-from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS, phase, run_until
+from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS
 from tests.simulation.world_with_history import WorldWithHistory
 
 PROBE_SECONDS = 3.0
@@ -311,8 +311,7 @@ def restart_two_members(world):
 
 
 def roll_out(world):
-    world.restart_schedulers(cpus=REDUCED_CPUS)
-    run_until(world, lambda: phase(world) == "healthy")
+    world.operator.set_config(sandbox_cpu_limit=REDUCED_CPUS)
     world.scheduler.post(RolloutAsked(number=1, action="start"))
 
 

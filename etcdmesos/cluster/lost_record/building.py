@@ -19,6 +19,7 @@ from etcdmesos.cluster.migration.members import (
 from etcdmesos.cluster.queries.launch_config import READS_ONLY_KEY
 from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.new_cluster import is_half_rebuilt
+from etcdmesos.cluster.queries.revisions import REVISION_BUMP
 from etcdmesos.cluster.queries.stale_record import member_name, reported_generations
 from etcdmesos.cluster.queries.tls_mode import with_usable_tls
 from etcdmesos.cluster.reason import Code, Reason
@@ -139,8 +140,12 @@ def build_record(
         # Assume a move out of Mesos: it removes no member until the operator starts a replacement.
         # Its start time is lost too, so use the time at which the scheduler's current phase began.
         move = Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
+    # Raised revisions show a reseed or restore, whose warning may have been lost with the record.
+    was_recovered = any(copy.revision > REVISION_BUMP for copy in copy_reports(model).values())
+    is_doubtful = was_recovered or model.operator_task.given_up
     record = evolve(
         record,
+        doubtful_rebuild_at=model.unix_time(now) if is_doubtful else 0.0,
         cluster_id=listing.cluster_id,
         served=True,
         starts_from=Origin.EMPTY,  # the default; it no longer matters once the cluster has served

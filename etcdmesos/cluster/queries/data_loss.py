@@ -1,4 +1,4 @@
-"""Reseeds and automatic restores may lose writes.
+"""Reseeds, automatic restores and some rebuilds may lose writes.
 
 Each possible loss is reported as a finding until an operator acknowledges it.
 """
@@ -11,7 +11,9 @@ from etcdmesos.units import iso
 
 def unacknowledged_losses(record: Record) -> list[Reason]:
     """Return the possible data losses that no operator has acknowledged, oldest first."""
-    return [
+    at, earlier = record.doubtful_rebuild_at, "reseed or restore"
+    rebuild = Reason(Code.DATA_LOSS, operation="rebuild", at=iso(at), earlier=earlier, revision=0)
+    return ([rebuild] if at else []) + [
         Reason(
             Code.DATA_LOSS,
             operation="reseed" if isinstance(recovery, CompletedReseed) else "restore",

@@ -32,6 +32,7 @@ def _accept_data_loss(context: Context) -> Context:
         hint = f", but {reason}" if (reason := other_target_warning(context.model)) else ""
         return reply_accepted(context, f"there is no data loss to acknowledge{hint}")
     context = context.update_record(
+        doubtful_rebuild_at=0.0,
         reseeds=tuple(evolve(reseed, unacknowledged=False) for reseed in record.reseeds),
         restores=tuple(evolve(restore, unacknowledged=False) for restore in record.restores),
     )

@@ -16,7 +16,8 @@
 
 The third condition also applies to a new cluster that is restored or adopted.  So does the fourth,
 for the timelines that have used the same flag: a flag that stays in the configuration must not
-replace a cluster with the data that it once began with.  These flags name the data to use, so an
+replace a cluster with the data that it once began with.  Without a timeline, the fifth condition
+applies to -restore-from instead.  These flags name the data to use, so an
 unreadable target delays them only for a limited time.
 """
 
@@ -26,6 +27,7 @@ from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cluster.queries.new_cluster import (
     awaits_origin,
     earlier_cluster_blocker,
+    earlier_origins,
     empty_bootstrap_blocker,
     given_up_origins,
     is_new,
@@ -75,7 +77,16 @@ def may_use_origin_flag(model: Model, now: float) -> Verdict:
     reason = new_cluster_blocker(model) or earlier_backups_blocker(model)
     if (reason := reason or unsafe_etcd_blocker(model)) is not None:
         return Wait(reason)
-    return wait_for_backup_list(model, now) or Granted()
+    return wait_for_backup_list(model, now) or _wait_for_unknown_cluster(model) or Granted()
+
+
+def _wait_for_unknown_cluster(model: Model) -> Wait | None:
+    """Return a Wait if an earlier cluster may have used this -restore-from, and left no backup."""
+    source, catalogue = model.settings.restore.source, model.backups.catalogue
+    listed = {origin_in(backup.name) for backup in catalogue.backups} if catalogue else set()
+    if source is None or earlier_origins(model) <= listed:
+        return None
+    return Wait(Reason(Code.ORIGIN_FLAG_MAY_BE_OLD, source=str(source)))
 
 
 def origin_flag_pending(model: Model) -> bool:

@@ -473,6 +473,8 @@ class Record:
     """The highest etcd revision that a scheduler has seen and saved."""
     lost_revision: int = 0
     """A revision that this cluster had reached before it was seen serving a lower one, or 0."""
+    doubtful_rebuild_at: float = 0.0
+    """When a rebuild may have lost writes, or a warning of that (Unix time).  0 is acknowledged."""
     members: tuple[Member, ...] = ()
     """The members of the current cluster or attempt, ordered by number."""
     next_member: int = 1

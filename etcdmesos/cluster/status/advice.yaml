@@ -39,6 +39,9 @@ reasons:
     The scheduler [never starts an empty cluster](reference/reseeding.md#the-newest-copy-is-kept) when it expects existing
     data.  Add the flag that an earlier scheduler had, or else [rebuild the record](guide/runbooks.md#the-record-is-lost).
     The message also says how to start empty
+  origin_flag_may_be_old: >-
+    The flag may be left over from the start of that cluster.  [Rebuild the record](guide/runbooks.md#the-record-is-lost),
+    or confirm the source with the command in the message
   earlier_cluster_has_volumes: >-
     The volumes may be newer than any backup.  [Rebuild the record](guide/runbooks.md#the-record-is-lost) to use them.
     To give the data up instead, [free the

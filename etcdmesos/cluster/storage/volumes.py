@@ -20,7 +20,7 @@ from etcdmesos.cluster.state.events import OperationUpdated
 from etcdmesos.cluster.state.model import Context, Model, without
 from etcdmesos.cluster.state.record import UNKNOWN_AGENT_PREFIX, FormerMemberVolume, Member, Record
 from etcdmesos.cluster.storage.agent_operations import check_agents, send_accept
-from etcdmesos.cluster.storage.doubtful_volumes import doubtful_volume_warnings, without_freed_disks
+from etcdmesos.cluster.storage.doubtful_volumes import without_freed_disks
 from etcdmesos.cluster.storage.unknown_data import member_from_volume, unread_leftover
 from etcdmesos.mesos.offers import Offer
 from etcdmesos.mesos.resources import Claim, Resource, claim_of, claims_in, volume_id
@@ -400,12 +400,6 @@ def abandoned_volume_warnings(record: Record) -> Iterator[Reason]:
     )
     if volumes:
         yield Reason(Code.VOLUMES_ABANDONED, volumes=volumes)
-
-
-def with_abandoned_volume_warning(text: str, record: Record) -> str:
-    """Return the uninstall message `text`, followed by any warning about abandoned volumes."""
-    warnings = (*abandoned_volume_warnings(record), *doubtful_volume_warnings(record))
-    return "; ".join([text, *map(str, warnings)])
 
 
 def volumes_lost_with_agents(before: Record, after: Model) -> Iterator[Reason]:

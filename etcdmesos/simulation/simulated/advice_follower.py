@@ -98,7 +98,10 @@ class AdviceFollower:
         if gives_up_data and self._world.clock.now == self._world.healed_at:
             return False  # the status cannot show the repairs yet
         must_wait = step.last_resort or (step.name == "restore" and self._has_found_data())
-        if step.name in self._expected and (step.name in _LOSSLESS or not must_wait):
+        model = self._world.scheduler.model
+        ends_rebuild = step.name == "restore" and model is not None and model.rebuilding
+        is_expected = ("rebuild" if ends_rebuild else step.name) in self._expected
+        if is_expected and (step.name in _LOSSLESS or not must_wait):
             return True
         waited = self._world.clock.now - self._advised_since[step]
         return self._takes_last_resorts and waited >= LAST_RESORT_SECONDS

@@ -22,7 +22,7 @@ def launched_on(number: int) -> f.MasterCallExecuted:
     return executed_by_master(evolve(launch, tasks=tasks))
 
 
-GONE = f.Uninstalled(record_exists=False, alive=frozenset(), reserved=())
+GONE = f.Uninstalled(has_ended=True, alive=frozenset(), reserved=())
 CASES = {
     "one_task_per_volume": (
         (

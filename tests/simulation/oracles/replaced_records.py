@@ -2,7 +2,7 @@
 
 from attrs import evolve
 
-from etcdmesos.cluster.state.model import StoreLink
+from etcdmesos.cluster.state.model import OperatorTask
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.simulation import facts as f
 from tests.simulation.oracles import make
@@ -13,7 +13,7 @@ REBUILT = evolve(make.SERVED, epoch=1001, generation=101, next_member=104)
 def rebuilt(record: Record = REBUILT) -> tuple[f.Fact, ...]:
     """Return a trace in which process 2 replaces a rolled-back record with `record`."""
     step = make.stepped(process=2)
-    outdated = evolve(make.model(make.SERVED), store=StoreLink(rebuilding=True))
+    outdated = evolve(make.model(make.SERVED), operator_task=OperatorTask(rebuild_requested=True))
     return (
         make.stored(make.SERVED),
         f.RecordReplaced(record=make.SERVED),

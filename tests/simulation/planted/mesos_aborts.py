@@ -16,4 +16,4 @@ def waits_for_no_agent_to_settle() -> Cores:
 @planted("others_are_unharmed")
 def waits_for_no_result() -> Cores:
     """Plant a bug: a settled agent gets further operations while earlier ones are open."""
-    return with_patched_module(scheduler_with(), agents, open_operations=lambda _record: [])
+    return with_patched_module(scheduler_with(), agents, blocked_agents=agents.registering_agents)

@@ -24,7 +24,7 @@ def checks_only_the_cluster_name() -> Cores:
 @planted("a_proxy_serves_when_its_cluster_does")
 def believes_a_scheduler_without_a_record() -> Cores:
     """Plant a bug: a new proxy trusts a scheduler that has lost its record and waits for
-    -rebuild-record, so it serves no client although the members run."""
+    `rebuild`, so it serves no client although the members run."""
 
     class Buggy(Finder):
         def _is_trusted(self, *_: Any, **__: Any) -> bool:

@@ -1,5 +1,7 @@
 """Helpers for tests that apply settings to a running cluster."""
 
+from attrs import evolve
+
 from etcdmesos.cluster.requests.history import request_entries
 from etcdmesos.cluster.status import report
 from etcdmesos.simulation.facts import Stepped
@@ -37,7 +39,8 @@ def finding_text(world, name="configuration"):
 
 
 def restart_with_flags(world, **flags):
-    """Restart the schedulers with these settings, and wait until the cluster is healthy."""
+    """Restart the schedulers with these flags, and wait until the cluster is healthy."""
     epoch = saved_record(world).epoch
-    world.restart_schedulers(**flags)
+    world.settings = world.settings.with_config(evolve(world.settings.config, **flags))
+    world.restart_schedulers()
     run_until(world, lambda: saved_record(world).epoch > epoch and phase(world) == "healthy")

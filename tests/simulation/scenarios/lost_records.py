@@ -18,6 +18,22 @@ from tests.simulation.scenarios.quorum_risks import (
 RESEED_TIMEOUT = 40.0
 
 
+def request_rebuild(world: World) -> None:
+    """Restart the schedulers, and run `rebuild` as soon as one accepts it."""
+
+    def request() -> None:
+        model = world.scheduler.model
+        has_begun = model is not None and (model.rebuilding or model.record.epoch > epoch + 100)
+        if not has_begun and world.clock.now < until:
+            world.operator.rebuild()
+            world.clock.call_after(0.5, request)
+
+    epoch = max(world.ledger.writer_of_epoch, default=0)
+    until = world.clock.now + 120.0
+    world.restart_schedulers()
+    world.clock.call_after(0.5, request)
+
+
 def cluster_on_volumes(cores: Cores | None = None, agents: int = 3, **options: Any) -> World:
     """Return a healthy cluster that has acknowledged writes."""
     defaults = {"cluster_size": 3, "volume_size": 512.0, "keeps_sandboxes": True}
@@ -68,7 +84,7 @@ def only_the_volumes_are_left(cores: Cores | None = None, **options: Any) -> Wor
 
 
 def the_operator_waits_for_advice(cores: Cores | None = None) -> World:
-    """The scheduler runs without -rebuild-record until the master drops the agents' old IDs."""
+    """The scheduler gets no `rebuild` until the master drops the agents' old IDs."""
     world = cluster_on_volumes(cores, agents=6, served_note=False)
     world.inject(PowerCut(pick=15, seconds=10.0))
     world.records.restore(None)

@@ -10,8 +10,6 @@ heal.
 from collections.abc import Callable
 from typing import Any
 
-from attrs import evolve
-
 from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import RemoveMember
 from etcdmesos.cluster.state.record import Record
@@ -176,8 +174,7 @@ def a_member_dies_before_the_rollout(cores: Cores | None = None) -> World:
 
 def start_a_rollout(world: World) -> None:
     """Start a rollout that reduces the members' CPUs."""
-    world.settings = evolve(world.settings, cpus=REDUCED_CPUS)
-    world.scheduler.kill()
+    world.operator.set_config(sandbox_cpu_limit=REDUCED_CPUS)
     world.operator.keep_rolling_out()
 
 
