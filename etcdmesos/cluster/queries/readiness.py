@@ -16,7 +16,7 @@ def readiness_blocker(model: Model) -> Reason | None:
         return _standby_reason(model.leadership)
     if model.rebuilding and (store.loaded or not store.reason):
         return Reason(Code.REBUILDING_RECORD)
-    if not store.loaded:
+    if not store.loaded or model.operator_task.forget_requested:
         return Reason(Code.WAITING_FOR_RECORD, said=store.reason)
     if tasks := newer_than_record(model):
         return Reason(Code.RECORD_OUTDATED, tasks=tasks)
