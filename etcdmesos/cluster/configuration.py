@@ -61,6 +61,8 @@ def after_takeover(model: Model, record: Record) -> Model:
     own = own_settings(model)
     if record.protections is not None:
         record = _upgraded(record, record.protections, own.config)
+        if not (record.backup_target or own.backup_target):  # no backup will have the settings
+            record = evolve(record, settings_unknown_before=0)
     has_fixed_size = record.config is not None and record.config.cluster_size is not None
     is_unset = is_new(record) and record.config is None
     may_resize = is_unset or (own.cluster_size > record.target_size and not has_fixed_size)
