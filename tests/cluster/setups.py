@@ -23,7 +23,7 @@ REBUILD_BESIDE_QUORUM = """\
     running etcd-1 etcd-2 etcd-3 reconciled
     copies
     tick 1"""
-"""A scheduler with -rebuild-record finds three running members, and asks for their data."""
+"""A rebuild finds three running members, and asks for their data."""
 
 
 def stage_after(*directives: str) -> Stage:

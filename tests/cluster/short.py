@@ -6,7 +6,6 @@ from typing import Any
 from etcdmesos.change_log.model import DiscardChanges, StoreSegment
 from etcdmesos.cluster.reason import Reason
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.record import Leftover, Member, MembershipChange, Origin, Record
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.state.restore import Restore
@@ -66,7 +65,7 @@ def record(saved: Record) -> str:
         )
     if saved.leftovers:
         parts.append(f"leftovers: {' '.join(map(leftover, saved.leftovers))}")
-    if operations := open_operations(saved):
+    if operations := saved.operations:
         states = ("!" if o.forgotten else "" if o.applied else "?" for o in operations)
         parts.append(
             "open: " + " ".join(o.id + state for o, state in zip(operations, states, strict=True))
@@ -74,7 +73,8 @@ def record(saved: Record) -> str:
     if saved.pause is not None:
         parts.append(f"paused: {saved.pause.reason}")
     if saved.closure is not None:
-        parts.append(f"closure: {saved.closure.stage.value} at {saved.closure.revision}")
+        then = ", then uninstall" * saved.closure.then_uninstall
+        parts.append(f"closure: {saved.closure.stage.value} at {saved.closure.revision}{then}")
     if saved.move is not None:
         invited = saved.move.invited
         parts.append(f"moving {saved.move.stage.value}" + (f" {invited.name}" if invited else ""))
@@ -86,7 +86,7 @@ def record(saved: Record) -> str:
         stopped = saved.rollout.stop_reason
         parts.append(f"rolling stopped: {stopped}" if stopped else "rolling")
     if saved.uninstalling:
-        parts.append("uninstalling")
+        parts.append("uninstalling" if saved.uninstalled_by is None else "uninstalled")
     return ", ".join(parts)
 
 
@@ -191,7 +191,6 @@ _FORMATTERS: dict[type[Command], Callable[[Any], str]] = {
     c.ListSandbox: lambda cmd: f"list {cmd.path} on {cmd.agent_id}",
     c.ReadLastWords: lambda cmd: f"read the last words of {cmd.status.task_id}",
     c.LoadRecord: lambda _: "load the record",
-    c.DeleteRecord: lambda _: "delete the record",
     c.PutRecordAside: lambda _: "put the record aside",
     c.Teardown: lambda _: "tear the framework down",
     c.Launch: _launch,

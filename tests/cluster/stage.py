@@ -19,7 +19,10 @@ from attrs import evolve, fields_dict
 
 from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.cluster.queries.health import assess
+from etcdmesos.cluster.queries.setting_values import as_texts, values_in_effect
+from etcdmesos.cluster.requests.configure import dry_run_of_config
 from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
+from etcdmesos.cluster.requests.rebuild import dry_run_of_rebuild
 from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
 from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
@@ -35,8 +38,8 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.settings import (
     ReseedPolicy,
     RollingUpdate,
-    RunMode,
     Settings,
+    TlsSettings,
     VolumeSettings,
 )
 from etcdmesos.cluster.status.findings import findings
@@ -243,14 +246,14 @@ class Stage(
 
         - `size=N`: The cluster size.  The default is 3.
         - `constraints=TEXT`: Placement constraints, such as `rack:UNIQUE`.
-        - `run_mode=MODE`: `run`, `rebuild`, `uninstall` or `forget`.
         - `rolling_update=MODE`: `manual`, `auto` or `off`.
         - `adopt=URL,URL`: The client URLs of an external cluster to adopt.
         - `role=ROLE`: The Mesos role.
         - `volume=MIB`: Keep the members' data on persistent volumes of this size.
         - `etcd=VERSION`: The version of the scheduler's etcd.
         - `kept=VERSION`: An etcd version that the scheduler has kept from an earlier start.
-        - `backups=yes`: Give the scheduler a backup target.
+        - `ca=NAME`: Use TLS, with the CA of this name.
+        - `backups=yes`: Give the scheduler a backup target.  A URL instead of `yes` is another one.
         - `keep=RETENTION`: The value of -backup-keep.
         - `drills=SECONDS`: The time between restore drills.  By default there are none.
         - `change_log=SECONDS`: Enable the change log, with this interval.
@@ -262,7 +265,6 @@ class Stage(
             texts = _parse_options(options)
             size = int(texts.pop("size", "3"))
             constraints = parse(texts.pop("constraints", ""))
-            run_mode = RunMode(texts.pop("run_mode", "run"))
             backups, restore = backup_settings(texts), restore_settings(texts)
             etcd_version, kept = texts.pop("etcd", ""), texts.pop("kept", "")
             artifacts = make.artifacts(etcd_version=etcd_version)
@@ -271,11 +273,11 @@ class Stage(
             rolling = RollingUpdate(texts.pop("rolling_update", "manual"))
             adopt = tuple(filter(None, texts.pop("adopt", "").split(",")))
             role, volume = texts.pop("role", "*"), float(texts.pop("volume", "0"))
+            ca = texts.pop("ca", "")
             others = {name: _parse_setting(name, text) for name, text in texts.items()}
             self.settings = make.settings(
                 size,
                 constraints=constraints,
-                run_mode=run_mode,
                 rolling_update=rolling,
                 backups=backups,
                 restore=restore,
@@ -283,6 +285,7 @@ class Stage(
                 adopt=adopt,
                 role=role,
                 volumes=VolumeSettings(size=volume, role=role) if volume else None,
+                tls=TlsSettings(lifetime=365 * 86400.0, authorities=(ca,)) if ca else None,
                 **others,
             )
         self.model, self.ended = make.CONTROLLER.start(self.settings), False
@@ -509,7 +512,7 @@ class Stage(
         - `URL`: The master lists this admin URL for the scheduler, such as `http://s1`.
         """
         assert self.model is not None
-        if self.model.under_way(c.ReadMasterState) and not self.model.store.rebuilding:
+        if self.model.under_way(c.ReadMasterState) and not self.model.rebuilding:
             self.feed(
                 e.MasterStateRead(
                     state=make.master_state(), subscription=self.model.mesos.subscription_number
@@ -541,15 +544,36 @@ class Stage(
         """`stop`: Ask the scheduler's process to exit."""
         self.feed(e.StopAsked())
 
-    def do_operator(self, request: str, cluster: str = "c") -> None:
-        """`operator uninstall|forget [CLUSTER]`: Send that request.  This cluster's name is c."""
+    def do_operator(self, request: str, cluster: str = "c", without_backup: str = "") -> None:
+        """`operator uninstall|forget [CLUSTER [without-backup]]`: Send that request.
+
+        This cluster's name is c.
+        """
         event_type = {"uninstall": e.UninstallAsked, "forget": e.ForgetAsked}[request]
-        self.feed(event_type(number=1, cluster=cluster), cluster)
+        options = {"without_backup": True} if without_backup else {}
+        self.feed(event_type(number=1, cluster=cluster, **options), cluster)
+
+    def do_rebuild(self, *options: str) -> None:
+        """`rebuild [OPTION ...]`: Request that the record be rebuilt.
+
+        - `dry-run`: Only print the dry run.
+        - `force`: Rebuild although nothing shows that the record is wrong.
+        - `without=NAME`: Continue without the data of this member, or without `backups`.
+        """
+        assert self.model is not None
+        without = tuple(o.removeprefix("without=") for o in options if o.startswith("without="))
+        request = e.RebuildAsked(number=1, force="force" in options, without=without)
+        if "dry-run" not in options:
+            self.feed(request, " ".join(options))
+            return
+        for line in dry_run_of_rebuild(self.model, self.now, request)["lines"]:
+            self.emit(f"dry run: {line}")
 
     def do_uninstall_dry_run(self, cluster: str = "c") -> None:
         """`uninstall-dry-run [CLUSTER]`: Print the dry run of an uninstall."""
         assert self.model is not None
-        for line in dry_run_of_uninstall(self.model, self.now, cluster)["lines"]:
+        request = e.UninstallAsked(number=1, cluster=cluster)
+        for line in dry_run_of_uninstall(self.model, self.now, request)["lines"]:
             self.emit(f"dry run: {line}")
 
     def do_pause(self, seconds: str = "0", *reason: str) -> None:
@@ -616,6 +640,22 @@ class Stage(
     def do_resize(self, size: str) -> None:
         """`resize SIZE`: Request a new cluster size."""
         self.feed(e.ResizeAsked(number=1, size=int(size)), size)
+
+    def do_config(self, action: str, *assignments: str) -> None:
+        """`config set|dry-run|reset [FLAG=VALUE ...]`: Change the settings, or print a preview.
+
+        Write the flags as in `start`.  Those that only stories turn off get their defaults.
+        """
+        assert self.model is not None
+        values = {name: _parse_flag(name, x) for name, x in _parse_options(assignments).items()}
+        config = evolve(self.model.settings.config, **{"cluster_size": None, **values})
+        request = e.SetConfigAsked(number=1, settings=config)
+        if action == "dry-run":
+            for line in dry_run_of_config(self.model, self.now, request)["lines"]:
+                self.emit(f"dry run: {line}")
+        else:
+            event = {"set": request, "reset": e.ResetConfigAsked(number=1)}[action]
+            self.feed(event, " ".join(assignments))
 
     def do_move_leader(self, member: str = "") -> None:
         """`move-leader [MEMBER]`: Request a transfer of etcd's leadership."""
@@ -908,8 +948,6 @@ class Stage(
         words = tuple(word for word in words if "=" not in word)
         command = self._last_command_matching(words)
         outcome: Event
-        if result == "done" and isinstance(command, c.DeleteRecord):
-            self.stored = None
         if result in ("done", "unknown-applied") and self.etcd is not None:
             self.etcd.apply(command)
         if result == "done":
@@ -1043,6 +1081,12 @@ class Stage(
         for member in self.model.record.members:
             self.emit(f"{short.member(member)} {member.role.value} id {member.id or 'unknown'}")
 
+    def do_settings(self, *names: str) -> None:
+        """`settings FLAG ...`: Print the values in effect of these flags, such as `backup-keep`."""
+        assert self.model is not None
+        texts = as_texts(values_in_effect(self.model))
+        self.emit("settings: " + " ".join(f"{name}={texts[name]}" for name in names))
+
     def do_specs(self) -> None:
         """`specs`: Print the token and the initial cluster of every task launched so far."""
         launches = [x for x in self.issued_commands if isinstance(x, c.Launch)]
@@ -1075,6 +1119,11 @@ def _parse_setting(name: str, text: str) -> Any:
         return ReseedPolicy(text)
     if flag is None or name in fields_dict(Settings):
         return json.loads(text)
+    return _parse_flag(name, text)
+
+
+def _parse_flag(name: str, text: str) -> Any:
+    flag = CLUSTER_FLAGS[name.replace("_", "-")]
     value = flag.kind(text)
     return (value,) if flag.repeatable else value
 

@@ -7,7 +7,6 @@ from attrs import asdict, define, field
 
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.agents import open_operations
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.mesos.machines import ListedAgent
 from etcdmesos.mesos.operations import OperationStatus, ResourceOperation
@@ -72,7 +71,7 @@ class AgentDirectives:
         """Answer the reads of agents, and send the operations on their way."""
         assert self.model is not None
         master = self.master
-        agent_of = {each.id: each.agent_id for each in open_operations(self.model.record)}
+        agent_of = {each.id: each.agent_id for each in self.model.record.operations}
         for command in commands:
             if isinstance(command, c.ReadAgents):
                 agents = tuple(master.listed(a) for a in command.agent_ids if a not in master.away)

@@ -22,11 +22,10 @@ def backup_settings(options: dict[str, str]) -> BackupSettings | None:
     keep = Keep.parse(options.pop("keep", "48"))
     drills = float(options.pop("drills", "0"))
     change_log = float(options.pop("change_log", "0"))
-    if not options.pop("backups", ""):
+    if not (target := options.pop("backups", "")):
         return None
-    target_url = "s3://bucket/etcd"
     return BackupSettings(
-        target=target_url,
+        target="s3://bucket/etcd" if target == "yes" else target,
         tool="test",
         jitter=0.0,
         keep=keep,

@@ -1,9 +1,9 @@
 """An agent gets operations only when it has settled, and only when the last ones are agreed on."""
 
 import pytest
+from attrs import evolve
 
 from etcdmesos.cluster.state import commands as c
-from etcdmesos.cluster.state.agents import open_operations, with_open_operations
 from etcdmesos.cluster.status.verdict import verdict
 from etcdmesos.cluster.status.why import why
 from etcdmesos.cluster.storage.agent_operations import MAX_REGISTERING
@@ -123,14 +123,14 @@ def test_the_master_is_asked_about_a_result_only_once_the_agent_has_settled():
     stage.play("tick 16")
     assert [agent for _, agent in sent(stage, c.ReconcileOperations)[0].operations] == ["d", "d"]
     stage.play("operations unknown d")
-    assert not open_operations(stage.stored)
+    assert not stage.stored.operations
 
 
 @pytest.mark.parametrize("state", ["pending", "unreachable", "recovering"])
 def test_a_state_that_is_no_result_keeps_the_operations_open(state):
     stage = reserving_on_d()
     stage.play(f"unlisted d\ntick 11\noperations {state} d")
-    assert len(open_operations(stage.stored)) == 2
+    assert len(stage.stored.operations) == 2
 
 
 @pytest.mark.parametrize("options", ["", "hidden"])
@@ -144,7 +144,7 @@ def test_an_agent_is_left_alone_until_its_restart_if_the_master_forgot_its_opera
     assert not stage.model.offers
     stage.play("registers d\ntick 11")
     assert ADVICE not in why(stage.model, stage.now)
-    assert not open_operations(stage.stored)
+    assert not stage.stored.operations
 
 
 def test_a_registration_after_the_agent_has_applied_the_operations_is_harmless():
@@ -153,14 +153,14 @@ def test_a_registration_after_the_agent_has_applied_the_operations_is_harmless()
     stage.play("tick 1\nregisters d")
     stage.master.books["d"] = stage.master.on_agent["d"]
     stage.play("applies d")
-    assert not open_operations(stage.stored)
+    assert not stage.stored.operations
 
 
 def forget_operations(stage):
     """Let a scheduler take over whose record lacks the open operations, as a rebuilt one does."""
-    stage.stored = with_open_operations(stage.stored, ())
+    stage.stored = evolve(stage.stored, operations=())
     stage.play("start\nrecord stored\nsubscribed fw-1\n")
-    assert not open_operations(stage.model.record)
+    assert not stage.model.record.operations
 
 
 def test_a_volume_is_not_destroyed_twice_although_the_record_has_lost_the_first_time():
@@ -171,7 +171,7 @@ def test_a_volume_is_not_destroyed_twice_although_the_record_has_lost_the_first_
     assert releases_after(stage, "tick 1\n") == 1
     assert "restart the Mesos agent on host-a" in why(stage.model, stage.now)
     stage.play("registers a\ntick 11")
-    assert not open_operations(stage.stored)
+    assert not stage.stored.operations
 
 
 def test_a_volume_that_master_and_record_have_both_forgotten_is_found_on_its_agent():
@@ -185,7 +185,7 @@ def test_a_volume_that_master_and_record_have_both_forgotten_is_found_on_its_age
 def test_hidden_reservations_are_no_sign_of_a_wrong_list():
     stage = reserving_on_d("hidden")
     stage.play("applies d")
-    assert not open_operations(stage.stored)
+    assert not stage.stored.operations
 
 
 def test_a_result_is_acknowledged_only_after_it_is_saved():

@@ -25,7 +25,7 @@ from etcdmesos.backups.source import Source
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.protections import UNPROTECTED
+from etcdmesos.cluster.state.upgrade import Protections
 from etcdmesos.cluster.status import leftovers
 from etcdmesos.cluster.status.backups import backup_history, backup_stats
 from etcdmesos.cluster.status.findings import findings
@@ -68,18 +68,20 @@ class BackupSite(Stage):
 
     def start_with_backup(self, change_log=10, options=""):
         """Start a healthy cluster, and take its first backup at revision 9."""
-        backup_options = f"backups=yes keep=30d change_log={change_log}"
+        backup_options = f"backups=yes backup_keep=30d change_log_interval={change_log}"
+        options += " compare_interval=0 backup_drill_interval=0"
         self.play(f"given healthy {backup_options} {options}\netcd etcd-1 etcd-2 etcd-3 revision=9")
         self.play("tick 3\nlisted\nbacked-up")
         self.run_checks(2)
 
-    def restart_scheduler(self, *keys):
-        """Fail over to a scheduler that encrypts backups for `keys`."""
-        public_keys = tuple(str(key.to_public()) for key in keys)
-        backups = evolve(self.settings.backups, public_keys=public_keys)
-        self.settings = evolve(self.settings, backups=backups)
+    def restart_scheduler(self):
         self._open()
         self.play("failover")
+
+    def encrypt_for(self, key):
+        """Set the backups' public key, or remove it if `key` is None."""
+        self.play(f"config set backup_public_key={key.to_public() if key else 'none'}")
+        self.play("listed")
 
     def store_backup(self, manifest):
         self._target().write(f"{manifest.name}.db", b"abc")
@@ -255,25 +257,20 @@ def test_a_truncated_last_change_log_file_causes_a_warning_and_a_new_backup(site
 
 
 def test_each_change_of_encryption_keys_triggers_one_backup(site):
-    """Schedulers take over in turn: encryption is turned on, gets another key, and is turned off.
+    """Encryption is turned on, gets another key, and is turned off.
 
-    Each time, the operator acknowledges the change, and the previous backup is reported as `fault`.
+    Each time, the previous backup is reported as `fault`.
     """
     site.start_with_backup()
-    for keys, fault in (
-        ([OLD_KEY], "not encrypted"),
-        ([NEW_KEY], "other keys"),
-        ([], "other keys"),
-    ):
-        site.restart_scheduler(*keys)
-        site.play("acknowledge protection")
+    for key, fault in ((OLD_KEY, "not encrypted"), (NEW_KEY, "other keys"), (None, "other keys")):
+        site.encrypt_for(key)
         site.write_revisions(1)
         site.assert_reported_and_repaired(fault)
 
 
 def start_with_encryption(site):
     site.start_with_backup()
-    site.restart_scheduler(OLD_KEY)
+    site.encrypt_for(OLD_KEY)
     site.write_revisions(1)
     site.assert_reported_and_repaired("not encrypted")
 
@@ -285,19 +282,20 @@ def newest_log_is_encrypted(site):
 
 
 @pytest.mark.parametrize("record", ["current", "of an earlier version"])
-def test_turning_off_backup_encryption_needs_operator_confirmation(site, record):
+def test_turning_off_backup_encryption_needs_a_command(site, record):
     """Backups are encrypted for OLD_KEY, and a scheduler without a public key takes over.
 
-    It keeps encrypting until the operator acknowledges the finding.  If the record is too old to
-    name the key, the scheduler learns it from the backups.
+    It keeps encrypting until a command removes the key.  If the record is too old to name the key,
+    the scheduler learns it from the backups.
     """
     start_with_encryption(site)
     if record != "current":
-        site.stored = evolve(site.stored, protections=UNPROTECTED)
+        unknown = {"config": None, "protections": Protections(), "settings_unknown_before": 2}
+        site.stored = evolve(site.stored, **unknown)
     site.restart_scheduler()
     site.write_revisions(2)
     assert newest_log_is_encrypted(site)
-    assert f"-backup-public-key={OLD_KEY.to_public()}" in site.play("findings")
+    assert site.model.settings.public_keys == (str(OLD_KEY.to_public()),)
     site.back_up()
     site.write_revisions(1)
     assert (site.stats["newest"]["recipients"], site.backup_warning) == (
@@ -305,7 +303,7 @@ def test_turning_off_backup_encryption_needs_operator_confirmation(site, record)
         "",
     )
 
-    site.play("acknowledge protection")
+    site.encrypt_for(None)
     site.restart_scheduler()
     site.write_revisions(2)
     assert newest_log_is_encrypted(site)  # it still belongs to the encrypted backup
@@ -315,15 +313,14 @@ def test_turning_off_backup_encryption_needs_operator_confirmation(site, record)
 
 
 def test_writes_stay_restorable_while_backup_encryption_is_being_turned_off(site):
-    """A scheduler without a public key takes over, and the operator confirms that.
+    """The operator removes the public key.
 
     Two revisions are written while the first plain backup is uploaded.  The restorable range still
     has no gap since the very first backup, at revision 9.
     """
     start_with_encryption(site)
-    site.restart_scheduler()
     site.write_revisions(1)
-    site.play("acknowledge protection")
+    site.encrypt_for(None)
     site.run_checks(3)
     assert "other keys" in site.backup_warning
     snapshot_revision = site.revision
@@ -340,7 +337,7 @@ def test_a_wrong_backup_decryption_key_causes_a_warning_but_no_new_backup(site):
     The scheduler checks the target every 60 s.  `under_way` would show a backup in progress.
     """
     site.start_with_backup()
-    site.restart_scheduler(NEW_KEY)
+    site.encrypt_for(NEW_KEY)
     site.run_checks(9)
     site.assert_reported_and_repaired("not encrypted")
     site.private_keys = [str(OLD_KEY)]
@@ -370,12 +367,11 @@ def test_a_read_only_cluster_is_backed_up_again_if_its_backups_are_missing(site,
 def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(site):
     """The manifest of the second backup has the setting, and no third backup follows."""
     site.start_with_backup()
-    site.settings = evolve(site.settings, auto_reseed=False)
-    site.restart_scheduler()
+    site.play("config set auto_reseed=false\nlisted")
     site.run_checks(5)
     site.play("backed-up")
     site.run_checks(65)
-    assert site.repository.catalogue().backups[0].protections["manual_reseed"]
+    assert site.repository.catalogue().backups[0].settings["config"]["auto_reseed"] is False
     assert (site.stats["count"], site.stats["under_way"], site.warnings) == (2, None, [])
 
 

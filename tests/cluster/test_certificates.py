@@ -13,7 +13,7 @@ from etcdmesos.cluster.requests.move import move_out_blocker
 from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import ListMembers, SendMessage, SignCertificate
-from etcdmesos.cluster.state.settings import RunMode, TlsSettings
+from etcdmesos.cluster.state.settings import TlsSettings
 from etcdmesos.cluster.status.findings import findings
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.protocol.orders import CertificateRequest, NewCertificate, decode, encode
@@ -218,8 +218,8 @@ def test_recovering_lost_scheduler_state_detects_which_members_use_tls(
         stage.play(line)
     for line in (f"starting {members}", f"running {members}", f"etcd {members}", "tick 1", "wiped"):
         stage.play(line)
-    stage.settings = make.settings(tls=tls, run_mode=RunMode.REBUILD)
-    stage.play(f"start\nrecord none\n{REBUILD_BESIDE_QUORUM}")
+    stage.settings = make.settings(tls=tls)
+    stage.play(f"start\nrecord none\nrebuild\n{REBUILD_BESIDE_QUORUM}")
     list_commands = [
         command for command in stage.issued_commands if isinstance(command, ListMembers)
     ]

@@ -168,12 +168,16 @@ def test_uninstall_does_not_mark_a_previous_cluster_as_uninstalled():
 
 @pytest.mark.parametrize("answer", ["outcome done mark", "outcome failed mark", "tick 15"])
 @pytest.mark.parametrize(
-    ("mode", "last_step"), [("uninstall", "delete the record"), ("forget", "put the record aside")]
+    ("command", "last_step"),
+    [("uninstall c without-backup", ", uninstalled\n"), ("forget", "put the record aside")],
 )
-def test_removing_a_cluster_writes_an_uninstall_marker_to_backup_storage(mode, last_step, answer):
-    """The record is removed only after the marker's write succeeds, fails, or times out (15 s)."""
-    stage = stage_after(f"given healthy\nstart backups=yes run_mode={mode}\nrecord stored")
-    assert last_step not in stage.play("framework-refused Framework has been removed")
+def test_removing_a_cluster_writes_an_uninstall_marker_to_backup_storage(
+    command, last_step, answer
+):
+    """The record is given up only after the marker's write succeeds, fails, or times out (15 s)."""
+    stage = stage_after("given healthy\nstart backups=yes\nrecord stored")
+    stage.play("framework-refused Framework has been removed")
+    assert last_step not in stage.play(f"operator {command}\ntick 0.1")
     assert marked_uninstalled(stage) == {backed_up.ORIGIN}
     assert last_step in stage.play(answer)
 

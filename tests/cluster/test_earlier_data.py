@@ -7,7 +7,6 @@ from etcdmesos.cluster.queries.kept_data import names_blocking_placement, names_
 from etcdmesos.cluster.queries.new_cluster import hidden_volumes_blocker, new_cluster_blocker
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state.record import DoubtfulVolume, Origin, Record
-from etcdmesos.cluster.state.settings import RunMode
 from tests.cluster import make
 from tests.cluster.volume_records import subscribed_model
 
@@ -52,15 +51,13 @@ def test_volumes_count_as_hidden_only_once_the_role_has_a_framework(subscribed):
     assert (blocker is not None) == subscribed
 
 
-@pytest.mark.parametrize("mode", [RunMode.RUN, RunMode.REBUILD])
-def test_only_a_new_cluster_is_advised_to_do_without_hidden_volumes(mode):
-    settings = evolve(make.settings(volumes=True), run_mode=mode)
-    model = subscribed_model(
-        Record(cluster_name="c", framework_name="etcd-c", target_size=3), settings=settings
-    )
+@pytest.mark.parametrize("origin", [Origin.EMPTY, Origin.REBUILT])
+def test_only_a_new_cluster_is_advised_to_do_without_hidden_volumes(origin):
+    record = Record(cluster_name="c", framework_name="etcd-c", target_size=3, starts_from=origin)
+    model = subscribed_model(record, settings=make.settings(volumes=True))
     state = evolve(make.master_state(), may_hide_volumes=True)
     blocker = hidden_volumes_blocker(with_master(model, state))
-    assert ("-volume-size=0" in str(blocker)) == (mode is RunMode.RUN)
+    assert ("-volume-size=0" in str(blocker)) == (origin is Origin.EMPTY)
 
 
 def blocked_by_lost_member(missing_volumes=(), **changes):

@@ -188,7 +188,7 @@ def test_the_identifiers_of_status_warnings_never_change() -> None:
         *("scheduler_path", "catching_up", "open_files", "unmanaged", "configuration"),
         *("stuck_commit_index", "stuck_applied_index", "nospace", "corrupt", "backup", "no_access"),
         *("principal", "etcd_version", "quota", "record_exposed", "lost_writes", "certificate"),
-        *("no_quorum", "role", "memory", "mixed_versions", "data_loss", "protection"),
+        *("no_quorum", "role", "memory", "mixed_versions", "data_loss", "backup_target"),
         *("near_quota", "slow_disk", "drill", "change_log", "not_compared"),
         "reseed_space",
         "auth_tokens",

@@ -14,7 +14,7 @@ from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.safety import acts, gate
 from etcdmesos.cluster.state.commands import DeleteBackup, Kill, Launch
 from etcdmesos.cluster.state.model import Context
-from etcdmesos.cluster.state.record import Leftover
+from etcdmesos.cluster.state.record import Leftover, Origin
 from etcdmesos.errors import InvariantBroken
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.etcd.raft_log import LogPosition
@@ -245,7 +245,8 @@ def test_the_invariants_notice_more_members_than_the_cluster_size() -> None:
     after = evolve(model, record=evolve(model.record, members=members, next_member=5))
     with pytest.raises(InvariantBroken, match="exceed the cluster size"):
         check_invariants(model, Step(model=after))
-    check_invariants(evolve(model, store=evolve(model.store, rebuilding=True)), Step(model=after))
+    rebuilding = evolve(model.record, members=(), starts_from=Origin.REBUILT)
+    check_invariants(evolve(model, record=rebuilding), Step(model=after))
 
 
 @pytest.mark.parametrize(

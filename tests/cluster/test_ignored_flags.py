@@ -15,17 +15,16 @@ UNINSTALLED = """\
     operator uninstall
     tick 1
     finished etcd-1 etcd-2 etcd-3"""
-DELETE_RECORD_FIRST = (
-    "-adopt has no effect on this cluster: it was uninstalled, so first delete its record with "
-    "-uninstall=c"
+FORGET_FIRST = (
+    "-adopt has no effect on this cluster: it was uninstalled, so first run etcd-mesos-ctl forget c"
 )
 
 
 @pytest.mark.parametrize(
     ("earlier", "warnings"),
     [
-        (UNINSTALLED, [DELETE_RECORD_FIRST]),
-        ("given connected\noperator uninstall", [DELETE_RECORD_FIRST]),
+        (UNINSTALLED, [FORGET_FIRST]),
+        ("given connected\noperator uninstall", [FORGET_FIRST]),
         ("given healthy", ["-adopt has no effect on this cluster: it is not new"]),
         ("given connected", []),
         ("given-outside a b c", []),
@@ -56,7 +55,7 @@ def test_the_status_of_an_uninstalled_cluster_explains_why_the_adopt_flag_is_ign
         record stored""")
     stage.play("framework-refused Framework has been removed")
     assert stage.model is not None
-    assert DELETE_RECORD_FIRST in why(stage.model, stage.now)
+    assert FORGET_FIRST in why(stage.model, stage.now)
 
 
 @pytest.mark.parametrize("optional", [False, True])

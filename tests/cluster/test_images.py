@@ -18,10 +18,10 @@ RUN_DIR = f"{FRAMEWORK_DIR}/executors/etcd-1-1/runs/latest"
 
 
 def cluster_with_old_image(sandbox: str, configured: str = "old") -> Stage:
-    """Return a cluster that runs the image `old`, under a scheduler with the `configured` one."""
+    """Return a cluster that runs the image `old`, while its settings have the `configured` one."""
     stage = Stage()
     stage.play(f"given healthy 'container_image=\"old\"'\nrunning etcd-1 sandbox={sandbox}")
-    stage.play(f"start 'container_image=\"{configured}\"'\nrecord stored\nsubscribed fw-1")
+    stage.play(f"config set container_image={configured}\nstart\nrecord stored\nsubscribed fw-1")
     stage.play("running etcd-1 etcd-2 etcd-3\netcd etcd-1 etcd-2 etcd-3\ntick 5")
     return stage
 
@@ -40,7 +40,7 @@ def container_after_failure(stage: Stage, task: str, **status_data: str) -> Cont
 
 
 def test_a_failed_member_first_restarts_in_the_image_that_it_had():
-    """The members run the image `old`, and a scheduler with the image `new` takes over.
+    """The members run the image `old`, and the operator sets the image `new`.
 
     The first restart keeps the old image, and the second gets the new one.  Both mount the
     directory that has the old sandbox.

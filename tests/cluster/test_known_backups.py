@@ -1,15 +1,14 @@
-"""Recovery waits for backups that are known to exist, and reads protections from manifests."""
+"""Recovery waits for backups that are known to exist, and reads settings from manifests."""
 
 import pytest
 from attrs import evolve
 
-from etcdmesos.backups.manifest import MISSING_AT_TARGET, MissingBackup
-from etcdmesos.backups.retention import Keep, Retention
-from etcdmesos.cluster.queries.protections import effective_protections, missing_flags
+from etcdmesos.backups import manifest as manifests
+from etcdmesos.backups.manifest import MISSING_AT_TARGET, Encryption, MissingBackup, with_encryption
+from etcdmesos.cluster.queries.setting_values import values_in_effect
 from etcdmesos.cluster.safety.gate import expired_backups
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import CatalogueRead
-from etcdmesos.cluster.state.protections import UNPROTECTED, Protections, to_manifest
 from etcdmesos.statemachine.step import CommandFailed
 from tests.cluster import backed_up
 from tests.cluster.earlier_cluster import EARLIER_ORIGIN, OWN_FRAMEWORK
@@ -28,14 +27,21 @@ HOLD_SURVIVOR = """\
     tick 0.01
     report etcd-3 held commit=10 snapshot=10
     tick 0.01"""
-STRICT = Protections(
-    public_keys=("age1key",),
-    retentions=(Retention(Keep.parse("30d"), 1800.0),),
-    change_log_interval=10.0,
-    manual_reseed=True,
-    proven_reseed=True,
-    reseed_timeout=3600.0,
-)
+STRICT_VALUES = {"backup_keep": "30d", "auto_reseed": False, "reseed_timeout": 3600.0}
+STRICT = {"settings": {"config": STRICT_VALUES | {"backup_public_key": ["age1key"]}, "size": 5}}
+WEAK = {"settings": {"config": {"backup_keep": "1", "reseed_policy": "timeout"}}}
+STRICT_OF_THE_RELEASE = {
+    "protections": {
+        "public_keys": ["age1key"],
+        "retentions": [{"keep": {"seconds": 30 * 86400.0}, "interval": 1800.0}],
+        "change_log_interval": 10.0,
+        "manual_reseed": True,
+        "proven_reseed": True,
+        "reseed_timeout": 3600.0,
+        "acknowledged_at": 0.0,
+    }
+}
+"""These are fields of a manifest.  0.2.2213 wrote `protections` instead of `settings`."""
 
 
 def scheduler_expecting_backup(flags="", **settings):
@@ -112,7 +118,7 @@ def test_a_new_backup_url_is_named_as_the_reason_for_a_missing_backup():
     former = stage.settings.backups
     stage.settings = evolve(stage.settings, backups=evolve(former, target="s3://new"))
     findings = stage.play(f"{RESTART}\ntick 1\ncatalogue\nfindings")
-    assert f"which has changed from {former.target}" in findings
+    assert f"which has changed from -backup-url={former.target}" in findings
     assert "mounted" not in findings
 
 
@@ -157,22 +163,20 @@ def test_a_manual_restore_of_an_older_backup_does_not_require_the_missing_newest
     assert not stage.model.under_way(c.CheckBackup).expected
 
 
-def list_backups(stage, *protections, origin=backed_up.ORIGIN, owner=OWN_FRAMEWORK):
-    """List one backup for each (protections, time of acknowledgement), newest first."""
-    backups = tuple(
-        evolve(
-            backed_up.manifest(backed_up.name_at(3000 * number, origin), 3000 * number),
-            framework=owner,
-            protections=to_manifest(*stored),
-        )
-        for number, stored in enumerate(protections)
-    )
-    stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=backups)))
+def list_backups(stage, *fields, origin=backed_up.ORIGIN, owner=OWN_FRAMEWORK):
+    """List an encrypted backup with each of these `fields` in its manifest, newest first."""
+    encryption = Encryption(recipients=("age1key",), size=3, sha256="")
+    backups = []
+    for number, own in enumerate(fields):
+        manifest = backed_up.manifest(backed_up.name_at(3000 * number, origin), 3000 * number)
+        manifest = with_encryption(evolve(manifest, framework=owner, **own), encryption)
+        backups.append(manifests.decode(manifests.encode(manifest), "c", manifest.name))
+    stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=tuple(backups))))
 
 
 def rebuilt_scheduler(flags=""):
     script = opening_directives("rebuild_wiped", 99).replace(
-        "=rebuild", f"=rebuild backups=yes keep=1 {flags}"
+        "start size=3", f"start backups=yes backup_keep=1 {flags}"
     )
     # The backup target does not answer, so the rebuild goes on without it after 30 s.
     stage = stage_after(f"{script}\ntick 30\nrunning etcd-1 etcd-2 etcd-3 reconciled\ntick 3")
@@ -180,31 +184,56 @@ def rebuilt_scheduler(flags=""):
     return stage
 
 
-def test_a_scheduler_that_lost_its_state_recovers_its_safety_settings_from_backups():
-    """The record was rebuilt by a scheduler with weak flags, which keep only one backup.
-
-    The newest of six manifests has no protections, and the others have STRICT ones.  Those apply,
-    and no backup expires, until the operator acknowledges the change.
-    """
-    stage = rebuilt_scheduler()
-    history = [(UNPROTECTED, 0.0), *[(STRICT, 0.0)] * 5]
-    list_backups(stage, *history)
-    assert evolve(stage.stored.protections, target="") == STRICT
+@pytest.mark.parametrize("fields", [STRICT, STRICT_OF_THE_RELEASE], ids=["current", "released"])
+def test_a_rebuilt_record_gets_the_settings_of_the_newest_backup(fields):
+    """The scheduler's flags keep only one backup, and so do the settings of the older ones."""
+    stage = rebuilt_scheduler("reseed_policy=timeout")
+    list_backups(stage, fields, *[WEAK] * 5)
+    settings = stage.model.settings
+    assert (settings.public_keys, settings.reseed_timeout) == (("age1key",), 3600)
+    assert (settings.auto_reseed, settings.needs_proof) == (False, True)
+    assert stage.stored.config == evolve(settings.config, cluster_size=None)
+    assert stage.stored.target_size == (5 if fields is STRICT else 3)
     assert not expired_backups(stage.model)
-    stage.play("acknowledge protection")
-    list_backups(stage, *history)
-    assert not missing_flags(stage.model)
+    assert not [x for x in stage.issued_commands if isinstance(x, c.DeleteBackup)]
+
+
+def test_the_newest_backups_settings_count_even_if_older_ones_were_safer():
+    stage = rebuilt_scheduler()
+    list_backups(stage, WEAK, STRICT, STRICT)
+    assert not stage.model.settings.needs_proof
     assert expired_backups(stage.model)
 
 
-def test_safety_settings_are_recovered_from_the_newest_backup_only():
-    """Each pair is a manifest's protections and the time of the operator's last acknowledgement.
-
-    The newest manifest has a later acknowledgement, so the older, STRICT one no longer counts.
-    """
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"settings": {"size": 3}},
+        {"settings": {"config": 7}},
+        {"settings": {"config": {}, "size": 99}},
+        {"settings": {"config": {"member_timeout": -1}}},
+        {"settings": {"config": {"reseed_policy": "never"}}},
+        {"settings": {"config": {"backup_keep": "nonsense"}}},
+        {"settings": {"config": {"constraints": ["a:NONSENSE"]}}},
+        {"settings": {"config": {"etcd_option": ["data-dir=/x"]}}},
+        {"settings": {"config": {"backup_public_key": ["AGE-SECRET-KEY-1"]}}},
+        {"settings": {"config": {}, "auto_compaction": "soon"}},
+        {"protections": {"retentions": [7]}},
+    ],
+    ids=str,
+)
+def test_damaged_settings_in_a_manifest_are_ignored(fields):
     stage = rebuilt_scheduler()
-    list_backups(stage, (UNPROTECTED, 5.0), (STRICT, 0.0))
-    assert not missing_flags(stage.model)
+    before = values_in_effect(stage.model)
+    list_backups(stage, fields)
+    assert values_in_effect(stage.model) == before
+
+
+def test_a_command_outranks_the_settings_of_a_backup_that_is_listed_later():
+    stage = rebuilt_scheduler()
+    stage.play("config set backup_keep=7")
+    list_backups(stage, STRICT)
+    assert stage.stored.config.backup_keep == "7"
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
@@ -215,28 +244,25 @@ def test_after_scheduler_state_loss_no_reseed_starts_until_backups_are_read(answ
     """
     stage = rebuilt_scheduler("reseed_policy=timeout")
     assert "reseeding" not in stage.play(f"{answer}\n{LOSE_QUORUM}\ntick 300")
-    list_backups(stage, (UNPROTECTED, 0.0))
+    list_backups(stage, WEAK)
     assert stage.stored.reseed is not None
 
 
-def test_a_reseed_is_abandoned_if_the_backups_show_that_auto_reseed_was_turned_off():
-    """A reseed has stopped the survivor when a manifest with -auto-reseed=false is listed.
-
-    The scheduler sends no seed command, and lets the survivor run again (`releasing`).
-    """
+def test_a_reseed_is_abandoned_if_auto_reseed_is_turned_off():
+    """A reseed has stopped the survivor.  It gets no seed command, and runs again (`releasing`)."""
     stage = scheduler_expecting_backup()
-    stage.play(f"{LOSE_QUORUM}\n{HOLD_SURVIVOR}")
-    list_backups(stage, (Protections(manual_reseed=True), 0.0))
-    assert "order 2.2 seed" not in stage.play("tick 1")
+    stage.play(f"{LOSE_QUORUM}\n{HOLD_SURVIVOR}\nconfig set auto_reseed=false")
+    assert "order 2.2 seed" not in stage.play("catalogue 0\ntick 1")
     assert stage.stored.reseed.stage.value == "releasing"
 
 
-def test_a_backup_manifest_cannot_change_the_clusters_encryption_keys():
-    """The first manifest has the key of STRICT, and a later listing has another key."""
-    stage = scheduler_expecting_backup()
-    list_backups(stage, (STRICT, 0.0))
-    list_backups(stage, (Protections(public_keys=("age1other",)), 0.0))
-    assert effective_protections(stage.model).public_keys == STRICT.public_keys
+@pytest.mark.parametrize("is_rebuilt", [False, True])
+def test_a_backup_manifest_cannot_change_settings_that_are_known(is_rebuilt):
+    """A rebuilt record takes them from the first listing only."""
+    stage = rebuilt_scheduler() if is_rebuilt else scheduler_expecting_backup()
+    list_backups(stage, STRICT)
+    list_backups(stage, {"settings": {"config": {"backup_public_key": ["age1other"]}}})
+    assert stage.model.settings.public_keys == (("age1key",) if is_rebuilt else ())
 
 
 @pytest.mark.parametrize("owner", [OWN_FRAMEWORK, "production"])
@@ -246,7 +272,7 @@ def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
     The scheduler has no key in its flags.  `upload` is the restored cluster's first backup.
     """
     stage = stage_after("given connected backups=yes restore-from=latest\ntick 1\nchecked 100")
-    list_backups(stage, (STRICT, 0.0), origin=EARLIER_ORIGIN, owner=owner)
+    list_backups(stage, STRICT, origin=EARLIER_ORIGIN, owner=owner)
     record = stage.model.record
     point = evolve(record.restore.point, name=backed_up.name_at(0, EARLIER_ORIGIN))
     record = evolve(record, restore=evolve(record.restore, point=point))
@@ -266,4 +292,4 @@ def test_a_restore_inherits_encryption_keys_only_from_the_same_framework(owner):
     [upload] = (
         command for command in stage.issued_commands if isinstance(command, c.PrepareUpload)
     )
-    assert upload.public_keys == (STRICT.public_keys if owner == OWN_FRAMEWORK else ())
+    assert upload.public_keys == (("age1key",) if owner == OWN_FRAMEWORK else ())

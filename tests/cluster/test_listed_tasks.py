@@ -63,7 +63,7 @@ def test_a_listed_task_counts_only_if_it_may_run(state):
 def test_a_rebuild_finds_the_data_of_a_member_whose_restart_was_refused(state):
     stage = stage_after("given healthy", LISTED)
     listed = with_second_task(stage.model.mesos.master_state, state)
-    stage.play("etcd etcd-1 etcd-2\nwiped\nstart run_mode=rebuild\nrecord none")
+    stage.play("etcd etcd-1 etcd-2\nwiped\nstart\nrecord none\nrebuild")
     for directive in ("subscribed fw-1", "running etcd-1 etcd-2 reconciled"):
         subscription = stage.model.mesos.subscription_number
         stage.feed(e.MasterStateRead(state=listed, subscription=subscription))

@@ -14,7 +14,7 @@ RUNS_3_4 = "runs=3.4.23 version=3.4.0"
 def old_cluster_with_new_scheduler(flags: str = "", auth: str = "token=t") -> Stage:
     """Return a cluster of etcd 3.4 that a scheduler with etcd 3.5 has taken over."""
     stage = Stage()
-    stage.play(f"given healthy etcd=3.4.23\nstart etcd=3.5.30 {flags}\nrecord stored")
+    stage.play(f"given healthy etcd=3.4.23 {flags}\nstart etcd=3.5.30 {flags}\nrecord stored")
     stage.play(f"""\
         subscribed fw-1
         running etcd-1 etcd-2 etcd-3
@@ -26,12 +26,12 @@ def old_cluster_with_new_scheduler(flags: str = "", auth: str = "token=t") -> St
 def test_a_rollout_that_mixes_etcd_versions_is_refused_without_the_allow_flag() -> None:
     """A scheduler with etcd 3.5 manages a 3.4 cluster that has authentication enabled.
 
-    The answer names the danger and the flag.
+    The answer names the danger and the setting.
     """
     output = old_cluster_with_new_scheduler().play("rollout start")
     (answer,) = (line for line in output.splitlines() if "answer refused" in line)
     assert "store new passwords as empty" in answer
-    assert "-allow-mixed-versions" in answer
+    assert "config set allow-mixed-versions=true" in answer
 
 
 @pytest.mark.parametrize(("flags", "auth"), [(ALLOW_MIXED, "token=t"), ("", "")])

@@ -60,10 +60,10 @@ def test_a_scheduler_without_a_size_flag_keeps_the_size() -> None:
     assert stage.model.record.target_size == 5
 
 
-@pytest.mark.parametrize(("flag", "size"), [(3, 5), (1, 1)])
-def test_only_a_new_size_flag_undoes_a_resize(flag: int, size: int) -> None:
+@pytest.mark.parametrize("flag", [1, 3, 7])
+def test_no_size_flag_undoes_a_resize(flag: int) -> None:
     stage = stage_after("given healthy", "resize 5", f"start size={flag}", "record stored")
-    assert stage.model.record.target_size == size
+    assert stage.model.record.target_size == 5
 
 
 @pytest.mark.parametrize("next_request", ["offers e", "move-out x=http://x:2380"])

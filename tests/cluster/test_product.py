@@ -183,33 +183,34 @@ STORIES: dict[str, str] = {
         framework-refused has been removed""",
     "uninstalling": """\
         given healthy
-        start run_mode=uninstall
-        record stored
-        subscribed fw-1
-        running etcd-1 etcd-2 etcd-3 reconciled
-        state""",
+        operator uninstall
+        tick 1""",
     "all torn down": """\
         given connected
-        start run_mode=uninstall
+        operator uninstall
+        start
         record stored
         framework-refused has been removed""",
     "nothing to tear down": """\
         start
         record none
-        start run_mode=uninstall
-        record stored""",
+        operator uninstall""",
     "forgetting": """\
         given healthy
-        start run_mode=forget
+        start
         record stored
-        framework-refused has been removed""",
-    "forgetting an unreadable record": "start run_mode=forget\nrecord unreadable x",
-    "rebuilding": "start run_mode=rebuild\nrecord none",
+        framework-refused has been removed
+        operator forget""",
+    "forgetting an unreadable record": "start\nrecord unreadable x\noperator forget",
+    "archiving an unreadable record": "start\nrecord unreadable x\nrebuild",
+    "archiving a record": "given healthy\nrebuild force",
+    "rebuilding": "start\nrecord none\nrebuild",
     "rebuilding from labels": """\
         given healthy
         wiped
-        start run_mode=rebuild
+        start
         record none
+        rebuild
         etcd
         state fw-1=etcd-1-1,etcd-2-1,etcd-3-1""",
     "paused": "given healthy\npause 60",
@@ -294,6 +295,7 @@ STORIES: dict[str, str] = {
         close
         stopped
         tick 3""",
+    "closing for an uninstall": "given-logged\noperator uninstall",
     "reopening": """\
         given-logged
         close
@@ -326,7 +328,6 @@ def sample_commands(model: Model) -> Iterator[Command]:
     task = member.tasks[0]
     yield c.Subscribe(framework_id="")
     yield c.Teardown()
-    yield c.DeleteRecord()
     yield c.PutRecordAside()
     yield c.ReadMasterState(subscription=model.mesos.subscription_number)
     yield c.Decline(offer_ids=("x-1",), refuse_seconds=1)
@@ -490,6 +491,7 @@ def sample_events(model: Model) -> Iterator[Event]:
     yield e.PauseAsked(number=1, seconds=60, reason="switches")
     yield e.ResumeAsked(number=1)
     yield e.AcknowledgeAsked(number=1)
+    yield e.AcknowledgeAsked(number=1, finding="backup_target")
     for action in ("start", "pause", "resume", "stop", "nonsense"):
         yield e.RolloutAsked(number=1, action=action)
     yield e.ApplyConfigAsked(number=1, settings=ClusterConfig(cluster_size=1, compare_interval=0.0))
@@ -557,7 +559,11 @@ def sample_events(model: Model) -> Iterator[Event]:
     yield e.CancelRestoreAsked(number=1)
     for name in (model.settings.cluster_name, "another"):
         yield e.UninstallAsked(number=1, cluster=name)
+        yield e.UninstallAsked(number=1, cluster=name, without_backup=True)
         yield e.ForgetAsked(number=1, cluster=name)
+    yield e.RebuildAsked(number=1)
+    yield e.RebuildAsked(number=1, force=True)
+    yield e.RebuildAsked(number=1, without=("etcd-1", "backups"))
     yield from sample_member_lists(model)
     for state in TaskState:
         for task in ("etcd-1-1", "old-1"):
@@ -614,8 +620,7 @@ def assert_valid_step(event: Event, step: Step, now: float) -> None:
     assert step.wake_at is None or step.wake_at > now
     if step.save is not None:
         assert step.save == step.model.record
-        known = step.model.store.loaded or step.model.store.rebuilding
-        assert known or isinstance(event, e.RecordLoaded)
+        assert step.model.store.loaded or isinstance(event, e.RecordLoaded)
     if isinstance(event, e.TaskUpdated) and event.status.uuid:
         at_once = step.commands.count(c.Acknowledge(status=event.status))
         assert at_once + (event.status in step.model.mesos.unacknowledged_updates.values()) == 1
@@ -693,7 +698,7 @@ class AnyEvents(
         self.loop = Loop(make.CONTROLLER.step, model, self.check, self.fail)
         pending = [entry.command for entry in model.commands_asked if entry.under_way]
         # The runtime answers these itself, and never with a plain CommandDone from a port.
-        record_commands = (c.LoadRecord, c.DeleteRecord, c.PutRecordAside)
+        record_commands = (c.LoadRecord, c.PutRecordAside)
         self.under_way = [
             command for command in pending if not isinstance(command, record_commands)
         ]

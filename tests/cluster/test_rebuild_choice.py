@@ -19,13 +19,14 @@ from tests.cluster.story_files import opening_directives
 STATE = "state fw-1=etcd-1-1,etcd-2-1,etcd-3-1"
 ALL = "members=etcd-1,etcd-2,etcd-3"
 ALL_COPIES_READ = "\n".join(f"copy etcd-{number} {ALL}" for number in (1, 2, 3))
+REBUILD_OUTDATED = "rebuild\nput-aside record-1.json\nrecord none"
 QUORUM, NO_QUORUM = "etcd-1 etcd-2", ""
 
 
 def rebuilding(serving, flags=""):
     """Return a stage whose scheduler has asked three running members for their data."""
     return stage_after(
-        f"given healthy\netcd {serving}\nwiped\nstart run_mode=rebuild {flags}\nrecord none",
+        f"given healthy\netcd {serving}\nwiped\nstart {flags}\nrecord none\nrebuild",
         f"{STATE}\nsubscribed fw-1\n{STATE}",
         "running etcd-1 etcd-2 etcd-3 reconciled",
     )
@@ -191,7 +192,7 @@ def test_each_copy_that_is_read_extends_the_wait_for_the_others():
 def test_a_task_that_appears_during_the_rebuild_is_read_too():
     early = "state fw-1=etcd-1-1,etcd-2-1"
     stage = stage_after(
-        "given healthy\netcd\nwiped\nstart run_mode=rebuild\nrecord none",
+        "given healthy\netcd\nwiped\nstart\nrecord none\nrebuild",
         f"{early}\nsubscribed fw-1\n{early}\nrunning etcd-1 etcd-2 reconciled",
     )
     assert "read the master's state" in stage.play("running etcd-3 agent=c")
@@ -204,10 +205,19 @@ def test_members_that_share_an_agent_are_rebuilt_only_if_the_flags_allow_that(si
     stage = stage_after(
         "given connected single_instance_per_agent=false\noffers a:cpus=16\ntick 30",
         f"running etcd-1 etcd-2 etcd-3\netcd {QUORUM}\ntick 1\nwiped",
-        f"start run_mode=rebuild single_instance_per_agent={single}\nrecord none",
+        f"start single_instance_per_agent={single}\nrecord none\nrebuild",
         REBUILD_BESIDE_QUORUM,
     )
     assert chosen_cluster(stage) == chosen
+
+
+def test_a_late_subscription_does_not_give_the_rebuilt_record_another_framework():
+    """The scheduler is still subscribing as fw-9, which it registered after the record was lost."""
+    state = f"{STATE} fw-9="
+    stage = stage_after(f"given healthy\nwiped\nstart\nrecord none\nsubscribed fw-9\n{state}")
+    stage.play(f"start\nrecord stored\nrebuild\ntick 2\n{state}")
+    assert "subscribe as fw-1" in stage.play(f"subscribed fw-9\n{state}\ntick 1")
+    assert stage.stored.framework_id == "fw-1"
 
 
 def test_a_rebuild_with_a_larger_size_keeps_that_size():
@@ -326,13 +336,13 @@ def test_the_data_of_an_unlisted_member_is_kept_although_its_reader_has_failed()
 
 def test_the_generation_of_a_second_rebuild_is_above_that_of_the_first():
     """etcd-3 has restarted after the first rebuild.  Its labels have only the epoch of that."""
-    stage = stage_after("given healthy\nwiped\nstart run_mode=rebuild\nrecord none")
+    stage = stage_after("given healthy\nwiped\nstart\nrecord none\nrebuild")
     stage.play(REBUILD_BESIDE_QUORUM)
     stage.play("running etcd-1 etcd-2 etcd-3 reconciled\nrunning etcd-3 sandbox=/c\ntick 3")
     stage.play(f"etcd {QUORUM}\nfailed etcd-3\ntick 1\noffers c")
     first = stage.stored
     restarted = first.member("etcd-3").tasks[-1].id
-    stage.play(f"wiped\nstart\nrecord none\nstate fw-1=etcd-1-1,etcd-2-1,{restarted}")
+    stage.play(f"wiped\nstart\nrecord none\nrebuild\nstate fw-1=etcd-1-1,etcd-2-1,{restarted}")
     assert stage.stored.generation > first.generation
 
 
@@ -357,8 +367,8 @@ def rebuilt_without_the_third(flags="size=2"):
 def test_an_unlisted_members_unread_data_is_kept_unless_its_task_exited_long_ago(task, is_kept):
     state = f"state fw-1=etcd-1-1,etcd-2-1,{task}"
     stage = stage_after(
-        f"given healthy\nby-hand remove etcd-3\netcd {QUORUM}\nwiped\nstart run_mode=rebuild",
-        f"record none\n{state}\nsubscribed fw-1\n{state}",
+        f"given healthy\nby-hand remove etcd-3\netcd {QUORUM}\nwiped\nstart",
+        f"record none\nrebuild\n{state}\nsubscribed fw-1\n{state}",
         "running etcd-1 etcd-2 reconciled\ncopies\ntick 35",
     )
     assert stage.stored.cluster_id == "c1"
@@ -395,7 +405,7 @@ def test_an_unlisted_members_volume_is_kept_although_its_task_exited_long_ago():
     stage = stage_after(f"given healthy {flags}\nby-hand remove etcd-3\netcd {QUORUM}")
     disk = Resource(name="disk", amount=512, tags={"role": "etcd"})
     volume = as_volume(disk, stage.stored.claim_of("etcd-3"), "")
-    stage.play(f"wiped\nstart run_mode=rebuild {flags}\nrecord none")
+    stage.play(f"wiped\nstart {flags}\nrecord none\nrebuild")
     stage.play("state fw-1=etcd-1-1,etcd-2-1,-etcd-3-1")
     agent = evolve(make.offer("c"), resources=(volume,))
     state = evolve(stage.model.mesos.master_state, idle_volumes=(agent,))
@@ -408,9 +418,10 @@ def test_an_unlisted_members_volume_is_kept_although_its_task_exited_long_ago():
 
 def test_a_rebuild_does_not_rely_on_reports_from_before_it_began():
     """They were requested without the seeds' notes."""
-    stage = stage_after("given healthy\nstart run_mode=rebuild\nrecord stored")
+    stage = stage_after("given healthy\nstart\nrecord stored")
     stage.play(f"subscribed fw-1\n{STATE}\nrunning etcd-1 etcd-2 etcd-3 reconciled\ntick 1")
-    stage.play(f"{ALL_COPIES_READ}\netcd\nrunning etcd-9\ntick 2\n{STATE}\ntick 2\n{STATE}")
+    stage.play(f"{ALL_COPIES_READ}\netcd\nrunning etcd-9\n{REBUILD_OUTDATED}")
+    stage.play(f"tick 2\n{STATE}\ntick 2\n{STATE}")
     assert stage.stored.generation > 1
     assert chosen_cluster(stage) == ""
 
@@ -420,8 +431,8 @@ def test_a_rebuild_keeps_the_doubt_about_a_volume():
     stage = stage_after("given healthy")
     doubtful = DoubtfulVolume(member="etcd-3", hostname="host-c", disk="/mnt/1")
     stage.stored = evolve(stage.stored, doubtful_volumes=(doubtful,))
-    stage.play("start run_mode=rebuild\nrecord stored\nsubscribed fw-1\nrunning etcd-9\ntick 2")
-    stage.play(STATE)
+    stage.play(f"start\nrecord stored\nsubscribed fw-1\nrunning etcd-9\n{REBUILD_OUTDATED}")
+    stage.play(f"tick 2\n{STATE}")
     assert stage.stored.generation > 1
     assert stage.stored.doubtful_volume("etcd-3") == doubtful
     assert stage.stored.doubtful_volume("etcd-2") is None

@@ -185,7 +185,7 @@ records = st.builds(
     epoch=counts,
     sequence=counts,
     target_size=st.integers(1, 9),
-    used_cluster_sizes=st.lists(counts, max_size=2).map(tuple),
+    abandoned_seeds=st.lists(counts, max_size=2).map(tuple),
     generation=counts,
     cluster_id=texts,
     served=st.booleans(),
@@ -210,6 +210,7 @@ records = st.builds(
     rollout=st.none()
     | st.builds(Rollout, began=moments, goal=texts, paused=st.booleans(), stop_reason=texts),
     uninstalling=st.booleans(),
+    uninstalled_by=st.none() | st.lists(texts, max_size=2).map(tuple),
     auto_compaction=texts,
     extensions=st.dictionaries(texts, texts, max_size=1),
 )
@@ -270,12 +271,14 @@ def contains_all(old: Any, new: Any) -> bool:
 
 @pytest.mark.parametrize("schema", [1, 2, 3])
 def test_an_older_record_is_migrated_to_the_current_schema(schema: int) -> None:
-    """These migrations only add fields, so everything in the old JSON is written again."""
+    """Everything in the old JSON is written again, except for the list of sizes."""
     old = (EXAMPLES / f"schema-{schema}.json").read_bytes()
     record = decode(old)
     assert (record.schema, record.uninstalling, record.reseed) == (SCHEMA, False, None)
     assert record.attempted_generation == record.generation
-    assert contains_all({**json.loads(old), "schema": SCHEMA}, json.loads(encode(record)))
+    expected = {**json.loads(old), "schema": SCHEMA}
+    expected.pop("sizes_given", None)
+    assert contains_all(expected, json.loads(encode(record)))
     assert decode(encode(record)) == record
 
 
@@ -284,9 +287,23 @@ def test_applied_settings_are_written_as_they_were_stored() -> None:
     example = (EXAMPLES / "schema-7.json").read_bytes()
     stored, written = json.loads(example), json.loads(encode(decode(example)))
     defaults = json.loads(json.dumps(attrs.asdict(ClusterConfig())))  # they are not written
-    assert contains_all(stored, written | {"config": defaults | written["config"]})
+    assert contains_all(stored["config"], defaults | written["config"])
     with pytest.raises(RecordUnreadable, match="damaged"):
         decode(example.replace(b"UNIQUE", b"NONSENSE"))
+
+
+def test_a_record_of_the_current_schema_is_written_as_it_was_stored() -> None:
+    example = (EXAMPLES / f"schema-{SCHEMA}.json").read_bytes()
+    assert json.loads(encode(decode(example))) == json.loads(example)
+
+
+def test_the_migration_from_schema_6_keeps_every_field_that_still_exists() -> None:
+    example = (EXAMPLES / "every-field-6.json").read_bytes()
+    stored = json.loads(example) | {"schema": SCHEMA}
+    del stored["sizes_given"], stored["protections"]["keys_unknown"]
+    url, endpoint = map(stored["protections"].pop, ("target", "s3_endpoint"))
+    stored["backup_target"] = {"url": url, "s3_endpoint": endpoint}
+    assert contains_all(stored, json.loads(encode(decode(example))))
 
 
 def unset_fields(value):

@@ -70,7 +70,9 @@ def test_a_schema_4_record_that_already_has_the_newer_fields_is_read_unchanged()
         members=FULL_RECORD.members,
         restores=(evolve(COMPLETED_RESTORE, undo_backup="undo"),),
     )
-    assert decode(encode(evolve(record, schema=4))) == record
+    stored = json.loads(encode(record)) | {"schema": 4}
+    del stored["protections"]
+    assert evolve(decode(json.dumps(stored).encode()), protections=None) == record
 
 
 @pytest.mark.parametrize("field", ["members", "leftovers", "reseed", "reseeds", "restores"])

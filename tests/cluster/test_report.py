@@ -145,7 +145,7 @@ def test_a_planned_member_removal_causes_no_warning_in_events_or_status() -> Non
     assert stats["why"] == (
         "removing etcd-5; 4 of 5 members are serving; the cluster is shrinking to 3 members"
     )
-    assert [finding["reason"] for finding in stats["findings"]] == ["size_differs"]  # the flag is 5
+    assert stats["findings"] == []
     assert stats["under_way"]["what"] == "shrinking the cluster"
     stage.play("""\
         finished etcd-5

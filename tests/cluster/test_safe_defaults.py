@@ -74,7 +74,7 @@ def stored_by_the_release(record, chosen):
     former = {"reseed_policy": "timeout", "failover_timeout_seconds": WEEK, "member_timeout": 90.0}
     stored["config"] = asdict(ClusterConfig()) | former
     stored["extensions"]["set_by_command"] = ["member-timeout", *chosen]
-    stored["protections"]["proven_reseed"] = False
+    stored |= {"schema": 7, "protections": {"proven_reseed": False}}
     return codec.decode(json.dumps(stored).encode())
 
 
@@ -96,7 +96,7 @@ def test_a_stored_default_counts_only_if_somebody_chose_it(chosen, own, expected
         config = stage.model.settings.config
         assert (config.reseed_policy, config.failover_timeout_seconds) == expected
         assert config.member_timeout == 90
-        assert stage.model.record.protections.proven_reseed == (expected[0] == "proven")
+        assert stage.model.settings.needs_proof == (expected[0] == "proven")
         stage.stored = codec.decode(codec.encode(stage.stored))
 
 

@@ -9,6 +9,7 @@ from etcdmesos.config.scheduler import SchedulerConfig
 from etcdmesos.config.shared_settings import shared_settings
 from tests.cluster import make
 from tests.cluster.stage import Stage
+from tests.cluster.stage_history import StageWithHistory
 
 
 def entries_after(stage, directive):
@@ -31,13 +32,17 @@ def test_a_warning_is_logged_only_when_the_last_standby_scheduler_is_known_to_be
     ]
 
 
-def test_a_scheduler_started_without_the_previous_backup_flags_warns_only_once():
-    """The second scheduler has no backup target, and warns when it first loads the record."""
-    stage = Stage()
-    stage.play("given healthy backups=yes\nstart size=3")
-    [(text, warning)] = entries_after(stage, "record stored")
-    assert (text.startswith("backups have stopped"), warning) == (True, True)
-    assert entries_after(stage, "subscribed fw-1") == entries_after(stage, "tick 5") == []
+@pytest.mark.parametrize(
+    ("flags", "warning"),
+    [("size=3", "backups_stopped"), ("backups=yes member_timeout=90", "settings_differ")],
+)
+def test_a_scheduler_with_other_flags_than_the_cluster_warns_only_once(flags, warning):
+    """It does so when it first loads the record."""
+    stage = StageWithHistory()
+    stage.play(f"given healthy backups=yes\nstart {flags}")
+    stage.play("record stored\nsubscribed fw-1\ntick 5")
+    events = (entry.event for entry in stage.events.since(None)[0])
+    assert [event.warning for event in events if event.reason == warning] == [True]
 
 
 def published_contender(**fields):
@@ -68,20 +73,10 @@ def test_the_scheduler_list_shows_which_flags_differ_on_a_standby():
     ]
 
 
-@pytest.mark.parametrize(
-    ("growth", "shrinks"), [("start size=5\nrecord stored", True), ("resize 5", False)]
-)
-def test_the_list_warns_of_a_standby_whose_old_size_would_apply_after_a_full_stop(growth, shrinks):
-    """The cluster grows from 3 to 5, by flag or by request, and a standby has -cluster-size=3.
-
-    If that standby starts first, it undoes a resize by flag, but not one by request.
-    """
+def test_the_list_omits_a_standbys_flags_that_the_record_makes_irrelevant():
     stage = Stage()
-    stage.play(f"given healthy\n{growth}")
-    schedulers = tuple(
-        Contender.from_bytes(published_contender(cluster_size=size)) for size in (5, 3)
-    )
-    _, standby = scheduler_list(evolve(stage.model, schedulers=schedulers))
-    assert ("resizes the cluster" in standby["differences"][0]["text"]) == shrinks
-    stage.play("start size=3\nrecord stored")
-    assert stage.stored.target_size == (3 if shrinks else 5)
+    stage.play("given healthy")
+    standby = published_contender(cluster_size=1, auto_reseed=False)
+    schedulers = tuple(map(Contender.from_bytes, (published_contender(), standby)))
+    rows = scheduler_list(evolve(stage.model, schedulers=schedulers))
+    assert [row["differences"] for row in rows] == [[], []]

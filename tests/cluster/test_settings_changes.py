@@ -50,7 +50,7 @@ def test_a_change_is_refused_if_another_came_after_its_dry_run():
 
 @pytest.mark.parametrize("single", [True, False])
 def test_one_member_per_agent_cannot_be_demanded_while_members_share_one(single):
-    stage = stage_after("given connected single_instance_per_agent=false", "offers a:cpus=16")
+    stage = stage_after("given connected single_instance_per_slave=false", "offers a:cpus=16")
     stage.play("tick 30")
     assert {member.agent_id for member in stage.stored.members} == {"a"}
     assert is_accepted(stage, single_instance_per_slave=single) != single

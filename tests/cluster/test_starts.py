@@ -164,6 +164,6 @@ def test_status_advises_raising_the_memory_limit_after_an_oom_kill() -> None:
         record stored""")
     (text,) = memory_warnings()
     assert "etcd-1 was killed" in text
-    assert "4096 MiB instead of 2048 MiB: raise -sandbox-mem-limit" in text
+    assert "4096 MiB instead of 2048 MiB: raise sandbox-mem-limit with" in text
     stage.play("start memory=4096\nrecord stored")
     assert memory_warnings() == []

@@ -85,7 +85,7 @@ def test_a_trace_blocks_an_empty_start_until_the_operator_gives_the_cluster_up(l
     list_trace(stage)
     stage.play("state\noutcome failed backed\ntick 1000")  # Mesos no longer shows it
     assert not bootstraps_on_offers(stage)
-    assert "-rebuild-record" in status_line(stage)
+    assert "etcd-mesos-ctl rebuild" in status_line(stage)
     assert f"-start-empty={EARLIER_ORIGIN}" in status_line(stage)
     stage.play(f"start {START_EMPTY}\n{RECONNECT}")
     list_trace(stage)
@@ -102,7 +102,7 @@ def test_the_status_advises_a_rebuild_although_an_agent_is_missing(list_trace):
     stage = stage_after("given connected")
     list_trace(stage)
     deliver_master_state(stage, evolve(stage.model.mesos.master_state, outstanding_agents=1))
-    assert "-rebuild-record" in status_line(stage)
+    assert "etcd-mesos-ctl rebuild" in status_line(stage)
     stage.play(f"start {START_EMPTY}\n{RECONNECT} outstanding=1")
     assert not bootstraps_on_offers(stage)
 
@@ -112,8 +112,9 @@ def test_a_rebuild_with_too_small_a_size_keeps_all_members_also_after_a_restart(
     stage = stage_after("""\
         given healthy
         wiped
-        start size=1 run_mode=rebuild
-        record none""")
+        start size=1
+        record none
+        rebuild""")
     stage.play(REBUILD_BESIDE_QUORUM)
     assert (len(stage.stored.members), stage.stored.target_size) == (3, 3)
     stage.play("start size=1\nrecord stored")
@@ -154,7 +155,7 @@ def test_restoring_and_adopting_wait_beside_the_volumes_of_a_forgotten_cluster(f
 def test_a_rebuild_replaces_a_restore_that_returning_volumes_have_blocked():
     """-restore-from has checked its backup when an earlier cluster's volume appears.
 
-    With -rebuild-record, the volume's member is recorded as a former member (leftover) instead.
+    With `rebuild`, the volume's member is recorded as a former member (leftover) instead.
     """
     stage = stage_after("""\
         given connected backups=yes restore-from=latest
@@ -163,8 +164,8 @@ def test_a_rebuild_replaces_a_restore_that_returning_volumes_have_blocked():
         tick 1""")
     list_earlier_volume(stage)
     assert not bootstraps_on_offers(stage)
-    assert "-rebuild-record" in status_line(stage)
-    stage.play("start run_mode=rebuild\nrecord stored")
+    assert "etcd-mesos-ctl rebuild" in status_line(stage)
+    stage.play("rebuild")
     list_earlier_volume(stage)
     assert stage.stored.leftover("etcd-1")
 
@@ -190,19 +191,21 @@ FRAMEWORK_REMOVED = "framework-refused Framework has been removed\ntick 5"
 
 
 def test_a_rebuild_restarts_the_members_of_a_removed_framework_on_their_volumes():
-    """Mesos has removed the framework fw-1, and a scheduler with -rebuild-record registers fw-2.
+    """Mesos has removed the framework fw-1, and `rebuild` registers fw-2.
 
-    It restarts etcd-1 when agent a offers the volume that fw-1 created.
+    The scheduler restarts etcd-1 when agent a offers the volume that fw-1 created.
     """
     flags = "role=etcd volume=512"
     # A bare `etcd` means that no member responds to probes.
     stage = stage_after(f"""\
         given healthy {flags}
         etcd
-        start {flags} run_mode=rebuild
+        start {flags}
         record stored""")
     stage.play(f"""\
         {FRAMEWORK_REMOVED}
+        rebuild
+        tick 15
         state
         subscribed fw-2
         gone etcd-1 etcd-2 etcd-3
@@ -217,24 +220,25 @@ def test_a_removed_framework_is_not_replaced_beside_a_running_cluster():
     """Mesos has removed the recorded framework, and fw-2, with the same name, runs a task."""
     stage = stage_after(f"""\
         given healthy
-        start run_mode=rebuild
+        start
         record stored
-        {FRAMEWORK_REMOVED}""")
+        {FRAMEWORK_REMOVED}
+        rebuild
+        tick 15""")
     assert "subscribe" not in stage.play("state fw-2=etcd-1-1\ntick 60")
-    assert "delete this record" in status_line(stage)
+    assert "etcd-mesos-ctl rebuild" in status_line(stage)
+    assert "put the record aside" in stage.play("rebuild")
 
 
-def test_the_rebuild_flag_does_not_undo_a_later_teardown():
-    """A scheduler with -rebuild-record has already subscribed when Mesos removes its framework."""
-    stage = stage_after(f"""\
-        given healthy
-        start run_mode=rebuild
-        {RECONNECT}
-        {FRAMEWORK_REMOVED}""")
-    assert "has removed framework fw-1" in status_line(stage)
+def test_a_rebuild_does_not_undo_a_later_teardown():
+    """`rebuild` has registered fw-2, and then Mesos removes that framework too."""
+    stage = stage_after(f"given healthy\nstart\nrecord stored\n{FRAMEWORK_REMOVED}")
+    stage.play("rebuild\ntick 15\nstate\nsubscribed fw-2\nstate")
+    assert "subscribe as" not in stage.play(f"{FRAMEWORK_REMOVED}\ntick 60")
+    assert "has removed framework fw-2" in status_line(stage)
 
 
-REBUILDING = "given healthy\nwiped\nstart run_mode=rebuild role=etcd\nrecord none"
+REBUILDING = "given healthy\nwiped\nstart role=etcd\nrecord none\nrebuild"
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,6 @@ from attrs import evolve
 from etcdmesos.cluster.leftovers.choice import leftovers_after_failed_restore, unread_leftovers
 from etcdmesos.cluster.queries.failures import reason_to_replace
 from etcdmesos.cluster.queries.recovery_attempt import seed_started
-from etcdmesos.cluster.queries.seed_notes import ABANDONED_SEEDS
 from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code
 from etcdmesos.cluster.state import events as e
@@ -31,7 +30,7 @@ def with_seed_note(model, name="etcd-3", replaced=None, abandoned=(), **record_c
     """Let the member report a seed of generation 2, which by default has replaced its data."""
     note = SeedNote(generation=2, revision=100, replaced=replaced or {"c1": OWN_DATA})
     report = CopyReport(task_id=f"{name}-1", epoch=1, generation=1, cluster_id="c2", seed_note=note)
-    record = evolve(model.record, extensions={ABANDONED_SEEDS: abandoned}, **record_changes)
+    record = evolve(model.record, abandoned_seeds=tuple(abandoned), **record_changes)
     return with_view(evolve(model, record=record), report.task_id, copy_report=report)
 
 

@@ -281,7 +281,7 @@ def test_an_uninstall_waits_again_for_the_volume_of_an_agent_that_returns_late(b
 
 @pytest.mark.parametrize("last_state", ["killed", "gone_by_operator"])
 def test_an_uninstall_names_the_volumes_on_absent_agents(last_state: str) -> None:
-    """They appear in the status, in the history, and in the last line that -uninstall prints."""
+    """They appear in the status, in the history, and in the status of the next scheduler."""
     stage = cluster_with_volumes()
     # A bare `etcd` means that no member responds to probes.
     stage.play(f"""\
@@ -295,8 +295,9 @@ def test_an_uninstall_names_the_volumes_on_absent_agents(last_state: str) -> Non
     assert stage.model is not None
     assert named in why(stage.model, stage.now)
     assert any(named in line for line in history(stage))
-    stage.play("start run_mode=uninstall\nrecord stored")
-    assert named in stage.play("framework-refused Framework has been removed\noutcome done delete")
+    stage.play("start\nrecord stored")
+    stage.play("framework-refused Framework has been removed")
+    assert named in why(stage.model, stage.now)
 
 
 def test_an_uninstall_names_the_members_and_hosts_whose_volumes_remain() -> None:
@@ -400,8 +401,9 @@ def test_an_uninstall_after_a_removal_destroys_the_volume_of_a_leftover() -> Non
     """A rebuild had found only the volume of etcd-2 when Mesos removed the framework."""
     stage = Stage()
     stage.play("""\
-        start role=etcd volume=512 run_mode=rebuild
+        start role=etcd volume=512
         record none
+        rebuild
         tick 1
         state volume=etcd-2.fw-1.c
         subscribed fw-1
@@ -409,7 +411,7 @@ def test_an_uninstall_after_a_removal_destroys_the_volume_of_a_leftover() -> Non
         record stored
         framework-refused Framework has been removed""")
     assert stage.model.record.leftovers
-    assert stage.model.store.rebuilding
+    assert stage.model.rebuilding
     assert "volume etcd-2.fw-1 on host-a would be destroyed" in stage.play("uninstall-dry-run")
     stage.play("operator uninstall\ntick 15\nstate\nsubscribed fw-2\nstate")
     assert "destroyvolumes etcd-2.fw-1" in stage.play("offers a:volume=etcd-2")
