@@ -113,6 +113,8 @@ def after_applying(model: Model, config: ClusterConfig) -> Model:
     size = config.cluster_size or model.record.target_size
     config = evolve(config, cluster_size=config.cluster_size or stored_config(model).cluster_size)
     record = evolve(model.record, config=config, target_size=size, settings_unknown_before=0)
+    if config != model.record.config:
+        record = evolve(record, settings_changes=record.settings_changes + 1)
     return _with_record(model, record)
 
 

@@ -254,13 +254,13 @@ class Code(enum.Enum):
     NO_TASKS_TO_REBUILD_FROM = (
         "the record cannot be rebuilt: the Mesos master reports no tasks of cluster {cluster}, and "
         "no sandbox or volume with its data; to use a backup, run etcd-mesos-ctl restore; to start "
-        "empty, run etcd-mesos-ctl uninstall {cluster}, and then forget {cluster}"
+        "empty, run etcd-mesos-ctl uninstall {cluster} -without-backup, and then forget {cluster}"
     )
     READING_COPIES = (
         "waiting[ up to {left:.0f} s] to read the data of {members}, which may be the newest[: if "
         "no data can return, run etcd-mesos-ctl restore {source}][: no backup is known, so look "
         "for the data on the agents' disks; if no data can return, run etcd-mesos-ctl uninstall "
-        "{cluster}, and then forget {cluster}]"
+        "{cluster} -without-backup, and then forget {cluster}]"
     )
     UNREAD_COPIES_NEED_CONSENT = (
         "the data of {members} cannot be read, and may be the newest: make it reachable, or "
@@ -283,8 +283,8 @@ class Code(enum.Enum):
     DATA_HIDDEN = (
         "cannot tell whether agents have this cluster's data, because the Mesos master hides "
         "reservations or tasks: allow the scheduler's principal {acls} in the master's ACLs[; if "
-        "it has that permission, run etcd-mesos-ctl restore, or uninstall {cluster}][; if the "
-        "cluster never had volumes, you can {instead}]"
+        "it has that permission, run etcd-mesos-ctl restore, or uninstall {cluster} "
+        "-without-backup][; if the cluster never had volumes, you can {instead}]"
     )
     RECORD_REBUILT = (
         "rebuilt the record with a cluster size of {size}; no backup had the cluster's settings, "

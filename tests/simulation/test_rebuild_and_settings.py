@@ -92,7 +92,7 @@ def test_the_smaller_size_in_the_file_does_not_shrink_the_cluster_after_a_rebuil
     restart_with_flags(world, cluster_size=3)
     world.run(120.0)
     assert member_names(world) == members
-    assert finding_text(world).endswith("config set cluster-size=3")
+    assert "config set cluster-size=3" in finding_text(world)
     assert later_warnings == []
 
 
@@ -143,11 +143,13 @@ def test_a_rebuild_repeats_the_warning_of_a_reseed_that_was_lost_with_the_record
 
 def test_a_restore_flag_is_not_used_again_when_its_cluster_has_left_no_backup():
     """The record is lost in a power cut, just after the restore and its first writes."""
-    world = World(Options(seed=1, restore_from=True, backup_interval=1800.0, keeps_sandboxes=True))
+    world = World(
+        Options(seed=1, restore_from=True, backup_interval=1800.0, keeps_sandboxes=True, agents=3)
+    )
     world.start()
     run_until(world, lambda: world.ledger.saved_record and saved_record(world).restore)
     world.when(
-        WriteAcknowledged, 1, lambda: world.inject(RecordLostInPowerCut(pick=0, seconds=1.0))
+        WriteAcknowledged, 1, lambda: world.inject(RecordLostInPowerCut(pick=3, seconds=1.0))
     )
     run_until(world, lambda: "not using -restore-from" in why_now(world))
     settle(world)
@@ -157,3 +159,15 @@ def test_a_restore_flag_is_not_used_again_when_its_cluster_has_left_no_backup():
 def why_now(world):
     model = world.scheduler.model
     return why(model, world.scheduler.now) if model else ""
+
+
+def test_a_record_that_lacks_only_a_change_of_settings_is_outdated_too():
+    """Otherwise the earlier, shorter retention would delete backups."""
+    world = running_cluster(backup_interval=3600.0)
+    outdated = world.records.history[-1]
+    apply_settings(world, backup_keep="30d")
+    world.run(40.0)
+    world.records.restore(outdated)
+    run_until(world, lambda: "does not list the settings of" in why_now(world))
+    rebuild_record(world)
+    assert saved_record(world).config.backup_keep == "30d"

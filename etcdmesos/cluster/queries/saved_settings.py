@@ -23,14 +23,19 @@ class SavedSettings:
     config: ClusterConfig
     size: int = 0
     auto_compaction: str = ""
+    changes: int = 0
 
 
 def settings_to_save(record: Record) -> dict[str, Any]:
     """Return the `settings` for the manifest of a new backup."""
     if record.config is None:
         return {}
-    size = min(record.target_size, MAX_CLUSTER_SIZE)
-    saved = SavedSettings(config=record.config, size=size, auto_compaction=record.auto_compaction)
+    saved = SavedSettings(
+        config=record.config,
+        size=min(record.target_size, MAX_CLUSTER_SIZE),
+        auto_compaction=record.auto_compaction,
+        changes=record.settings_changes,
+    )
     return dict(_converter.unstructure(saved))
 
 
@@ -54,9 +59,18 @@ def settings_in(backup: Manifest, current: ClusterConfig) -> SavedSettings | Non
     return saved if is_valid else None
 
 
+def has_later_settings(backup: Manifest, record: Record) -> bool:
+    """Return whether `backup` has a change of the settings that `record` has yet to reach."""
+    changes = backup.settings.get("changes")
+    is_later = isinstance(changes, int) and changes > record.settings_changes
+    return is_later and backup.generation == record.generation
+
+
 def backup_with_settings(model: Model) -> Manifest | None:
     """Return the backup whose settings the record is waiting for, once the target lists it."""
     record, catalogue = model.record, model.backups.catalogue
+    if record.awaits_rebuild and not record.leftovers:
+        return None  # the rebuild has yet to find out whose backups count
     if before := record.settings_unknown_before:
         return next((backup for backup in backups(model) if backup.generation < before), None)
     source = record.restore.source if record.restore else None

@@ -51,7 +51,7 @@ def _needs_last_backup(model: Model, request: e.UninstallAsked) -> bool:
     has_backups = model.settings.backups is not None or record.backup_target is not None
     is_stored = record.closure is not None and record.closure.stage is ClosureStage.CLOSED
     is_exempt = request.without_backup or record.uninstalling or is_stored
-    return has_backups and record.served and not is_exempt
+    return has_backups and bool(record.served or record.leftovers) and not is_exempt
 
 
 def _last_backup_blocker(model: Model, now: float) -> Reason | None:
