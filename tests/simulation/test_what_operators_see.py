@@ -333,7 +333,8 @@ def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_p
     earlier = len(world.history())
     statuses = list(world.watch_status(60))
     assert {status["verdict"]["state"] for status in statuses} == {"healthy"}
-    assert [status["findings"] for status in statuses if status["findings"]] == []
+    codes = {finding["reason"] for status in statuses for finding in status["findings"]}
+    assert codes <= {"settings_differ"}  # the scheduler's flags have the former size
     assert [event["text"] for event in world.history()[earlier:] if event["warning"]] == []
     steps_in_progress = [status["next"]["text"] for status in statuses if status["under_way"]]
     assert {re.split("[ ,]", text)[0] for text in steps_in_progress} == {name}
@@ -345,6 +346,8 @@ def test_status_names_a_planned_operation_in_progress_and_shows_no_warning(tmp_p
 def test_status_announces_each_step_of_a_rolling_update_before_it_starts(tmp_path):
     """The status's second line must say "Next" and then "Now" for each of the three members."""
     world = ObservedWorld(tmp_path, elected=False)
+    world.restart_schedulers()  # the first step waits only if the cluster has just become healthy
+    run_until(world, lambda: phase(world) == "healthy")
     roll_out(world)
     lines = [world.status_lines()[1] for _ in world.watch_status(60)]
     pattern = r"(Next|Now).*?: rollout, step (\d) of 3: update.*"

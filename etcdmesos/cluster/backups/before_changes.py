@@ -53,6 +53,8 @@ def wait_for_backup(
 def is_backed_up(model: Model, now: float) -> bool:
     """Return whether a recent backup exists or backups are off, so that a member may be stopped."""
     view = model.backups
+    if view.run is not None and view.run.reason == purpose.FOR_SETTINGS:
+        return False  # a rollout often follows new settings at once, and would break this backup
     if model.settings.backups is None or _has_recent_backup(model, now):
         return True
     # A slow backup is already too old when it completes.  Count its age from its completion, or a

@@ -22,9 +22,9 @@ may be the only one that cannot reach the target, or that lacks disk space."""
 def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | None:
     """Return the best member to take a backup from, or None if no member is fit now.
 
-    It must be a healthy voter that has every write that clients may have seen.  Prefer one whose
-    backup has not failed recently, or failed longest ago.  Then prefer one that is not slow, then a
-    follower, because the leader has more to do, and then the newest revision.
+    It must be a healthy voter that has every write that clients may have seen.  Prefer one that
+    is not about to restart, then one whose backup has not failed recently, or failed longest ago.
+    Then prefer one that is not slow, then a follower, and then the newest revision.
     """
     if not state.serving or model.record.lost_revision:
         return None
@@ -46,10 +46,11 @@ def member_to_back_up(model: Model, state: Assessment, now: float) -> Member | N
     revision = minimum_revision(model, state)
     up_to_date = [m for m in reachable or candidates if revision_of(model, m) >= revision]
 
-    def preference(member: Member) -> tuple[float, bool, bool, int]:
+    def preference(member: Member) -> tuple[bool, float, bool, bool, int]:
         avoided_until = max(now, model.backups.avoided_until.get(member.name, now))
         fast = state.performance.keeps_up(member.name)
-        return -avoided_until, fast, member.id != state.leader, revision_of(model, member)
+        stays = not member.restart_reason
+        return stays, -avoided_until, fast, member.id != state.leader, revision_of(model, member)
 
     return max(up_to_date, key=preference, default=None)
 
