@@ -269,7 +269,7 @@ def backups_fail_without_a_change_log(world):
     world.storage.refusing = True
 
 
-@simulated_case("healthy", "healthy", pages="EtcdProtectionWeakened")
+@simulated_case("healthy", "healthy", pages="EtcdBackupTargetChanged")
 def next_scheduler_takes_no_backups(world):
     world.restart_schedulers(backups=None)
 

@@ -132,7 +132,7 @@ def test_an_empty_file_sets_nothing(parse, text):
         ("cluster-size: 9", "2: -cluster-size=9: must be 1 to 7"),
         ("etcd-option:\n- log-level=warn\n- name=a", "4: -etcd-option"),
         ("zk-framework-persist: zk://a:hunter2@b", "2: -zk-framework-persist: a path"),
-        ("backup-public-key: AGE-SECRET-KEY-1hunter2", "2: -backup-public-key: the value is a"),
+        ("backup-public-key: AGE-SECRET-KEY-1hunter2", "2: backup-public-key: is a private key"),
         ("admin-token-file: missing", "2: -admin-token-file=/"),
     ],
 )

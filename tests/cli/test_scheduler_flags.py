@@ -10,7 +10,7 @@ import pytest
 from attrs import asdict
 
 from etcdmesos.cli import scheduler_flags as flags
-from etcdmesos.cluster.state.settings import Artifacts, RunMode, Settings
+from etcdmesos.cluster.state.settings import Artifacts, Settings
 from etcdmesos.config import scheduler_warnings
 from etcdmesos.config.addresses import loopback_warnings
 from etcdmesos.config.scheduler import failover_timeout
@@ -264,8 +264,6 @@ def test_a_loopback_address_gets_a_warning_unless_it_was_explicit(
         ("-master=", "-master is missing"),
         ("-mesos-role=a b", "-mesos-role: Role component 'a b' is invalid"),
         ("-mesos-role=", "-mesos-role: Role names cannot be the empty string"),
-        ("-uninstall=other", "-uninstall=other, but -cluster-name="),
-        ("-forget-cluster=other", "-forget-cluster=other, but -cluster-name="),
         ("-master=zk://h:2181", "-master: a path other than /"),
         ("-master=zk1:2181,zk2:2181/mesos", "begins with zk://"),
         ("-master=zk://h:2181/mesos,i:2181/mesos", "specify the path once"),
@@ -311,16 +309,6 @@ def test_a_loopback_address_gets_a_warning_unless_it_was_explicit(
 )
 def test_a_bad_value_is_refused_in_one_line(argument: str, error: str) -> None:
     assert error in usage_error(argument)
-
-
-def test_at_most_one_flag_selects_the_run_mode() -> None:
-    assert "set only one of them" in usage_error(
-        "-cluster-name=x", "-uninstall=x", "-rebuild-record"
-    )
-    assert settings().run_mode is RunMode.RUN
-    assert settings("-rebuild-record").run_mode is RunMode.REBUILD
-    assert settings("-cluster-name=x", "-uninstall=x").run_mode is RunMode.UNINSTALL
-    assert settings("-forget-cluster=default").run_mode is RunMode.FORGET
 
 
 def test_the_master_flag_is_required() -> None:

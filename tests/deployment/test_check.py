@@ -5,6 +5,7 @@ packaging/test_distributions.py also runs it beside a running cluster.
 
 import json
 import os
+import re
 import shutil
 import socket
 import time
@@ -23,9 +24,8 @@ from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
 from etcdmesos.backups.manifest import origin_of
 from etcdmesos.certificates.contents import DAY, client_contents
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
-from etcdmesos.cluster.state.protections import Protections
 from etcdmesos.cluster.state.record import Member, Origin, Purpose, Record, RecordedTask, Role, Step
-from etcdmesos.cluster.state.target_notes import with_backup_notes
+from etcdmesos.cluster.state.settings import BackupTarget
 from tests.adapters.etcd.openssl_certificates import IP_CONSTRAINTS, make_certificate
 from tests.cli.scheduler_setups import setup_of
 from tests.deployment.commands import (
@@ -220,7 +220,7 @@ def test_the_check_reads_the_scheduler_state_in_zookeeper_without_changing_it(co
     )
     assert session.send_request(lambda zk: zk.get_async(znode)) == before
     session.send_request(lambda zk: zk.set_async(znode, b"damaged"))
-    assert "-rebuild-record" in check(config)["record"]
+    assert "etcd-mesos-ctl rebuild" in check(config)["record"]
 
 
 def test_a_trace_of_an_earlier_cluster_fails_the_check_because_it_blocks_the_start(
@@ -277,11 +277,12 @@ def test_an_etcd_that_can_lose_writes_fails_only_a_new_cluster(config, tmp_path,
     assert "can lose acknowledged writes" in lines["etcd"]
 
 
-def test_the_check_warns_of_an_old_size_that_would_resize_the_cluster(config, zookeeper):
+def test_the_check_warns_of_a_size_that_is_ignored_or_would_grow_the_cluster(config, zookeeper):
     """The config has -cluster-size=1, but the stored cluster has since grown to 3."""
-    grown = evolve(RECORD, served=True, target_size=3, used_cluster_sizes=(1, 3))
+    grown = evolve(RECORD, served=True, target_size=3, config=ClusterConfig())
     ZooKeeperStore(*zookeeper, "etcd-shop").save(grown)
-    assert "would resize the cluster from 3 to 1" in check(config)["cluster"]
+    assert "cluster-size=1" in check(config)["cluster"]
+    assert "would grow the cluster from 3 to 5" in check(config, "-cluster-size=5")["cluster"]
 
 
 def test_the_check_compares_the_settings_with_the_stored_cluster(config, zookeeper):
@@ -324,15 +325,15 @@ def test_the_check_compares_the_settings_with_the_stored_cluster(config, zookeep
 def test_the_check_looks_for_the_newest_known_backup_and_its_key(config, tmp_path, zookeeper):
     """The folder is empty at first.  Then it has the backup, for another key than that of init."""
     target, name = f"file://{tmp_path}/backups", f"20261229T041101Z-{origin_of('own')}-g1-e1"
-    record = evolve(RECORD, served=True, framework_id="own", protections=Protections(target=target))
-    ZooKeeperStore(*zookeeper, "etcd-shop").save(with_backup_notes(record, newest_backup=name))
+    record = evolve(RECORD, served=True, framework_id="own", backup_target=BackupTarget(url=target))
+    ZooKeeperStore(*zookeeper, "etcd-shop").save(evolve(record, newest_backup=name))
     lines = check(config)
     assert checks_with("FAILED", lines) == ["cluster"]
     assert f"{name} is missing at the backup target" in lines["cluster"]
 
     lines = check(config, f"-backup-url=file://{tmp_path}/new")
     assert checks_with("FAILED", lines) == []
-    assert f"which has changed from {target}" in lines["cluster"]
+    assert f"which has changed from -backup-url={target}" in lines["cluster"]
 
     stored = OLD_REPOSITORY / "shop/20261229T041101Z-4a93ba9e-g1-e1.db"
     manifest = stored.with_suffix(".json").read_text().replace(stored.stem, name)
@@ -359,7 +360,7 @@ def test_the_check_uses_the_applied_settings_instead_of_the_overridden_ones(conf
     assert "-member-timeout" not in lines["settings"]
     assert checks_with("FAILED", lines) == ["etcd"]
     assert "with the applied settings, -etcd-option" in lines["etcd"]
-    assert "config set auto-reseed=false" in lines["cluster"]
+    assert re.search("config set [^;]*auto-reseed=false", lines["cluster"])
 
 
 def test_risky_settings_give_warnings_instead_of_failures(config, tmp_path):

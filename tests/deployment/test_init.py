@@ -166,7 +166,7 @@ def test_init_fails_and_writes_nothing_if_one_of_its_files_already_exists(tmp_pa
         ("-backup-credentials-file=missing", "/missing: No such file"),
         ("-admin-token-file=short", "/short: must contain a token"),
         ("-ca-cert-file=short", "must be set together"),
-        ("-uninstall=shop", "would apply to every start"),
+        ("-adopt-dry-run=true", "would apply to every start"),
         ("-service-user=no-such-user", "useradd"),
         ("-config=short", "reads no -config"),
     ],

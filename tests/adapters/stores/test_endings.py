@@ -11,7 +11,7 @@ from etcdmesos.adapters.stores.file import FileStore
 from etcdmesos.adapters.stores.history import FileHistory
 from etcdmesos.adapters.stores.traces import notes_in_state_folder
 from etcdmesos.cluster.state.record import Record
-from etcdmesos.cluster.state.settings import BackupSettings, RunMode
+from etcdmesos.cluster.state.settings import BackupSettings
 from etcdmesos.errors import RecordUnreadable, StoreUnavailable
 from tests.cluster import make
 from tests.cluster.backed_up import ORIGIN
@@ -22,14 +22,16 @@ RECORD = Record(
 )
 
 
-def open_store(folder, post=lambda _: None, machine="", **settings):
+def open_store(folder, post=lambda _: None, machine="", is_forgetting=True, **settings):
     """Open and load the store in `folder`.  `machine` names a scheduler's state folder."""
     notes = FileHistory(folder, "f", FOLDER)
     local = None
     if machine:
         (folder / machine / "f").mkdir(parents=True, exist_ok=True)
         local = notes_in_state_folder(str(folder / machine), "f")
-    store = StoreWithEndings(FileStore(folder, "f"), notes, make.settings(**settings), post, local)
+    store = StoreWithEndings(
+        FileStore(folder, "f"), notes, make.settings(**settings), post, lambda: is_forgetting, local
+    )
     with contextlib.suppress(RecordUnreadable):
         store.load()
     return store
@@ -54,27 +56,25 @@ def test_uninstalling_a_framework_marks_only_its_own_cluster_as_deliberately_rem
     open_store(tmp_path, backups=BACKUPS).save(RECORD)
     store = open_store(tmp_path)
     store.save(evolve(RECORD, framework_id=framework, uninstalling=True))
-    store.delete()
     assert removed_origins(tmp_path) == ({ORIGIN} if framework == "fw-1" else set())
     store.drop_notes([ORIGIN])
     assert not (tmp_path / "f" / FOLDER).exists()
 
 
-@pytest.mark.parametrize(
-    ("mode", "damaged"), [(RunMode.RUN, False), (RunMode.FORGET, True), (RunMode.REBUILD, True)]
-)
-def test_discarding_scheduler_state_marks_the_cluster_as_removed_except_in_rebuild_mode(
-    tmp_path, mode, damaged
+@pytest.mark.parametrize("damaged", [False, True])
+@pytest.mark.parametrize("is_forgetting", [False, True])
+def test_archiving_the_record_marks_the_cluster_as_removed_except_for_a_rebuild(
+    tmp_path, is_forgetting, damaged
 ):
     """`put_aside` archives RECORD, whose cluster has the ID ORIGIN in backups.
 
-    A rebuild also archives a damaged record, but its cluster keeps running.
+    A rebuild also archives the record, but its cluster keeps running.
     """
     open_store(tmp_path, backups=BACKUPS).save(RECORD)
     if damaged:
         (tmp_path / "f" / "record.json").write_text("damaged")
-    open_store(tmp_path, run_mode=mode).put_aside()
-    assert removed_origins(tmp_path) == (set() if mode is RunMode.REBUILD else {ORIGIN})
+    open_store(tmp_path, is_forgetting=is_forgetting).put_aside()
+    assert removed_origins(tmp_path) == ({ORIGIN} if is_forgetting else set())
 
 
 def served_origins(folder, machine=""):
@@ -86,7 +86,6 @@ def served_origins(folder, machine=""):
 
 def uninstall(store):
     store.save(evolve(RECORD, framework_id="", served=False, uninstalling=True))
-    store.delete()
 
 
 @pytest.mark.parametrize("has_served", [True, False])

@@ -2,16 +2,20 @@
 
 import queue
 import uuid
+from contextlib import closing
 from functools import partial
 
 import pytest
+from attrs import evolve
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import ACL, ANYONE_ID_UNSAFE, Permissions
 
 from etcdmesos.adapters.stores.history import ZooKeeperHistory
-from etcdmesos.adapters.stores.zookeeper import RecordGuard, ZooKeeperStore
+from etcdmesos.adapters.stores.zookeeper import ZooKeeperStore
+from etcdmesos.adapters.stores.zookeeper_acls import RecordGuard
 from etcdmesos.adapters.zookeeper.client import ZooKeeperSession, ZooKeeperUrl
+from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.events import LeadershipGained, RecordExposed
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.errors import StoreForbidden
@@ -105,3 +109,67 @@ def test_a_world_writable_znode_whose_acl_cannot_be_changed_is_reported_until_de
     events.get(timeout=TIMEOUT)
     assert events.get(timeout=TIMEOUT) == RecordExposed(reason="")  # the warning is cleared
     guard.close()
+
+
+UNINSTALLED = evolve(RECORD, uninstalling=True, uninstalled_by=("old",))
+ZNODES = ("record", "framework_id", "history/1", "new")
+
+
+def own_store(session, path):
+    """Return the loaded store of a cluster, whose record and history `session` has written."""
+    until(lambda: session.connected)
+    store = ZooKeeperStore(session, path, "shop")
+    store.load()
+    store.save(RECORD)
+    ZooKeeperHistory(session, path, "shop").write("1", b"{}")
+    return store
+
+
+def is_open(session, znode) -> bool:
+    entries, _ = session.send_request(partial(KazooClient.get_acls_async, path=znode))
+    return ACL(Permissions.ALL, ANYONE_ID_UNSAFE) in entries
+
+
+def test_an_uninstalled_cluster_leaves_its_znodes_to_the_next_one(saved_record, user_session):
+    """The next cluster has another ZooKeeper user, and locks the former one out."""
+    url, _, anonymous, _ = saved_record
+    folder, store = f"{url.path}/shop", own_store(user_session, url.path)
+    store.save(evolve(RECORD, uninstalling=True))
+    assert all(is_write_denied(anonymous, f"{folder}/{name}") for name in ZNODES)
+    store.save(UNINSTALLED)
+    assert all(is_open(anonymous, f"{folder}/{name}") for name in ZNODES[:-1])
+    with closing(ZooKeeperSession(url.with_credentials("etcd", "another"))) as next_session:
+        own_store(next_session, url.path)
+        with closing(RecordGuard(next_session, folder, lambda _: None)) as guard:
+            guard.forward_election_event(LeadershipGained())
+            until(lambda: not is_open(anonymous, f"{folder}/record"), "it is restricted, last")
+        for session in (anonymous, user_session):
+            assert all(is_write_denied(session, f"{folder}/{name}") for name in ZNODES)
+
+
+def test_the_guard_opens_the_znodes_if_the_uninstall_could_not(saved_record, user_session):
+    url, _, anonymous, _ = saved_record
+    own_store(user_session, url.path)
+    record = f"{url.path}/shop/record"
+    write = partial(KazooClient.set_async, path=record, value=encode(UNINSTALLED))
+    user_session.send_request(write)
+    with closing(RecordGuard(user_session, f"{url.path}/shop", lambda _: None)) as guard:
+        guard.forward_election_event(LeadershipGained())
+        until(lambda: is_open(anonymous, record), "the record is opened")
+
+
+def test_the_znodes_stay_restricted_if_no_parent_lets_anybody_create_them(tmp_path):
+    """This needs a server of its own, whose root is restricted."""
+    with real_zookeeper.zookeeper(1, tmp_path / "zookeeper") as servers:
+        url = ZooKeeperUrl.parse(f"zk://{servers.servers[0].address}/closed")
+        with (
+            closing(ZooKeeperSession(url.with_credentials("etcd", "secret"))) as session,
+            closing(ZooKeeperSession(url)) as anonymous,
+        ):
+            store = own_store(session, url.path)
+            for parent in ("/", url.path):
+                restrict = partial(KazooClient.set_acls_async, path=parent, acls=session.acl)
+                session.send_request(restrict)
+            store.save(UNINSTALLED)
+            until(lambda: anonymous.connected)
+            assert all(is_write_denied(anonymous, f"/closed/shop/{name}") for name in ZNODES)

@@ -7,7 +7,7 @@ BACKUP = "20261229T041027Z-c4d9b81c-g1-e1"
 EXTERNAL_MEMBER = "infra1=http://10.0.1.1:2380"
 REQUESTS = {
     "acknowledge": (e.AcknowledgeAsked, {}),
-    "acknowledge protection": (e.AcknowledgeAsked, {"finding": "protection"}),
+    "acknowledge backup_target": (e.AcknowledgeAsked, {"finding": "backup_target"}),
     "backup now": (e.BackupAsked, {}),
     "close": (e.CloseAsked, {}),
     "config reset": (e.ResetConfigAsked, {}),
@@ -22,6 +22,12 @@ REQUESTS = {
     "pause": (e.PauseAsked, {}),
     "pause -for=2h -reason='a & b'": (e.PauseAsked, {"seconds": 7200, "reason": "a & b"}),
     "pause -for=0.2s": (e.PauseAsked, {"seconds": 1}),  # 0 would never end
+    "rebuild": (e.RebuildAsked, {}),
+    "rebuild -force": (e.RebuildAsked, {"force": True}),
+    "rebuild -without=etcd-2 -without=backups": (
+        e.RebuildAsked,
+        {"without": ("etcd-2", "backups")},
+    ),
     "release etcd-2 etcd-3": (e.ReleaseAsked, {"members": ("etcd-2", "etcd-3")}),
     "reopen": (e.ReopenAsked, {}),
     "reopen -force": (e.ReopenAsked, {"force": True}),
@@ -44,5 +50,9 @@ REQUESTS = {
     "rollout start -without-backup": (e.RolloutAsked, {"action": "start", "without_backup": True}),
     "rollout undo": (e.RolloutAsked, {"action": "undo"}),
     "uninstall shop": (e.UninstallAsked, {"cluster": "shop"}),
+    "uninstall shop -without-backup": (
+        e.UninstallAsked,
+        {"cluster": "shop", "without_backup": True},
+    ),
 }
 """The request of each command line, and the fields that differ from their defaults."""

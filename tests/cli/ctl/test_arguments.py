@@ -46,12 +46,15 @@ given healthy
 start cpus=2
 failover
 tick 6"""
+LISTED = "given healthy\nstate fw-1=etcd-1-1,etcd-2-1,etcd-3-1"
 DRY_RUNS = {
     "close -dry-run": ("given-logged", "alarm"),
     "declare-dead etcd-2 etcd-3 -dry-run": (BACKED_UP, "etcd-2 on host-b.*etcd-3 on host-c"),
     "config reset -dry-run": (BACKED_UP, "no value changes"),
     "defrag -dry-run": (BACKED_UP, "compact"),
     "move-out infra1 -dry-run": (BACKED_UP, "nothing would be done.*infra1"),
+    "rebuild -force -dry-run": (LISTED, "etcd-3 on host-c, in a sandbox.*record is archived"),
+    "rebuild -without=etcd-2 -dry-run": (LISTED, "no rebuild is waiting for the data of etcd-2"),
     "release etcd-9 -dry-run": (BACKED_UP, "etcd-9"),
     "reopen -dry-run": (CLOSING, "is removed"),
     "reopen -force -dry-run": (CLOSING, "may stay"),
@@ -65,6 +68,7 @@ DRY_RUNS = {
     "restore -without-leased -dry-run": (LOST, "two holders"),
     "rollout status": (OUTDATED, "cpus"),
     "uninstall c -dry-run": ("given healthy role=etcd volume=512", "etcd-3.fw-1 on host-c would"),
+    "uninstall c -without-backup -dry-run": ("given-logged", "^cluster c would be removed"),
 }
 """The story before each dry run, and a pattern in its output that depends on its arguments."""
 
@@ -78,6 +82,7 @@ WAITS = {
     "move-in -wait": f"given healthy\nmove-out {EXTERNAL_MEMBER}",
     "move-leader -wait": BACKED_UP,
     "pause -wait": MEMBER_FAILED,
+    "rebuild -force -wait": BACKED_UP,
     "replace etcd-2 -wait": BACKED_UP,
     "reseed -wait": NO_QUORUM,
     "resize 5 -wait": BACKED_UP,

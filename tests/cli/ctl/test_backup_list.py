@@ -138,6 +138,6 @@ rollout start""")
     )
     with pytest.raises(SystemExit):
         ctl.run(["help", "rollout"], {})
-    promise = f"step requires a backup from the last {RECENT_BACKUP_SECONDS / 60:g} minutes"
+    promise = f"from the last {RECENT_BACKUP_SECONDS / 60:g} minutes"
     for text in (capsys.readouterr().out, (ROOT / "docs" / "guide/operating.md").read_text()):
         assert promise in " ".join(text.split())

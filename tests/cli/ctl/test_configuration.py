@@ -63,39 +63,33 @@ def changes_in(result):
     return {change["name"]: change["new"] for change in result["changes"]}
 
 
-def values_and_sources(run_config, *names):
-    """Return "VALUE SOURCE" for each named setting, as `config show` reports it."""
+def values_of(run_config, *names):
+    """Return the value of each named setting, as `config show` reports it."""
     rows = {row["name"]: row for row in json.loads(run_config("show", "-o=json"))["settings"]}
-    return [f"{rows[name]['value']} {rows[name]['source']}" for name in names]
+    return [rows[name]["value"] for name in names]
 
 
-def test_a_file_replaces_the_schedulers_file_but_not_its_flags_until_reset(run_config):
+def test_a_file_replaces_all_of_the_schedulers_own_settings_until_reset(run_config):
     """The scheduler was started with -sandbox-cpu-limit=0.5 and a file.
 
     That file has cluster-size: 3, member-timeout: 2m and reseed-policy: proven.
-    `values_and_sources` returns "VALUE SOURCE" for each setting.
     """
     names = ("cluster-size", "member-timeout", "sandbox-cpu-limit", "sandbox-mem-limit")
-    own_values = ["3 file", "2m file", "0.5 flag", "2048MB default"]
+    own_values = ["3", "2m", "0.5", "2048MB"]
     text = "cluster-size: 5\nsandbox-mem-limit: 1GB\n"
     assert run_config("apply", "-dry-run", text=text).splitlines()[1:6] == [
         "cluster-size 3 -> 5",
         "sandbox-mem-limit 2048MB -> 1024MB (needs a rollout)",
         "these are reset, because the file lacks them:",
+        "  sandbox-cpu-limit 0.5 -> 1 (needs a rollout)",
         "  member-timeout 2m -> 1m",
-        "all settings now come from the record, and outrank the schedulers' files",
     ]
-    assert values_and_sources(run_config, *names) == own_values
+    assert values_of(run_config, *names) == own_values
     assert "mycluster" in run_config("apply", text=text)
-    assert values_and_sources(run_config, *names) == [
-        "5 applied",
-        "1m applied",
-        "0.5 applied",
-        "1024MB applied",
-    ]
-    assert re.search(r"member-timeout +applied +1m +\(overrides 2m\)", run_config("show"))
+    assert values_of(run_config, *names) == ["5", "1m", "1", "1024MB"]
+    assert re.search(r"member-timeout +1m +\(.* 2m\)", run_config("show"))
     assert "cluster-size 5 -> 3" in run_config("reset")
-    assert values_and_sources(run_config, *names) == own_values
+    assert values_of(run_config, *names) == own_values
 
 
 @pytest.mark.parametrize(
@@ -141,10 +135,11 @@ def test_the_api_refuses_values_that_no_file_could_have(scheduler, settings):
     The API takes times as numbers of seconds, and repeatable settings as lists of strings.
     """
     with client_of(scheduler) as client:
+        before = client.get("config")
         for request in (client.apply_config, client.dry_run.apply_config, client.set_config):
             with pytest.raises(Refused, match=r"cannot be applied|is not valid|must be"):
                 request(settings)
-        assert not client.get("config")["applied"]
+        assert client.get("config") == before
 
 
 @pytest.mark.parametrize("action", ["apply", "set", "unset"])
@@ -163,9 +158,9 @@ def test_apply_shows_the_difference_and_asks_for_confirmation(scheduler, run_con
     command = f"{' '.join(scheduler.access)} config apply {tmp_path}/new.yaml"
     status, screen = run_on_terminal({}, command)
     assert (status, "cluster-size 3 -> 5" in screen) == (1, True)
-    assert values_and_sources(run_config, "cluster-size") == ["3 file"]
+    assert values_of(run_config, "cluster-size") == ["3"]
     assert run_on_terminal({}, command, b"y\n")[0] == 0
-    assert values_and_sources(run_config, "cluster-size") == ["5 applied"]
+    assert values_of(run_config, "cluster-size") == ["5"]
 
 
 @pytest.mark.parametrize("command", ["apply {file}", "set cluster-size=5", "reset"])
@@ -183,29 +178,28 @@ def test_a_change_made_during_the_confirmation_prompt_is_not_overwritten(
         {}, words, b"y\n", before_answer=lambda: run_config("set", "auto-defrag=true")
     )
     assert (status, "changed in the meantime, so nothing was done" in screen) == (1, True)
-    assert values_and_sources(run_config, "cluster-size", "auto-defrag") == [
-        "3 applied",
-        "true applied",
+    assert values_of(run_config, "cluster-size", "auto-defrag") == [
+        "3",
+        "true",
     ]
 
 
 def test_set_and_unset_change_only_the_named_settings(run_config):
     """The scheduler was started with member-timeout=2m, and with two other settings that stay.
 
-    `unset` returns to the scheduler's own value if it has one, and otherwise to the default.
+    `unset` gives the default, and not the scheduler's own value.
     """
     result = json_result(run_config, "set", "compare_interval=1h", "member-timeout=90s")
     assert changes_in(result) == {"compare-interval": "1h", "member-timeout": "1m30s"}
-    assert values_and_sources(run_config, "sandbox-cpu-limit", "reseed-policy") == [
-        "0.5 applied",
-        "proven applied",
+    assert values_of(run_config, "sandbox-cpu-limit", "reseed-policy") == [
+        "0.5",
+        "proven",
     ]
     repeated = json_result(run_config, "set", "member-timeout=90")
     assert (result["changed"], repeated["changed"]) == (True, False)
 
     result = json_result(run_config, "unset", "compare-interval", "member-timeout")
-    assert changes_in(result) == {"compare-interval": "10m", "member-timeout": "2m"}
-    assert "started with -member-timeout=2m, so unset gives that" in " ".join(result["warnings"])
+    assert changes_in(result) == {"compare-interval": "10m", "member-timeout": "1m"}
 
 
 def test_one_etcd_option_is_set_and_removed_without_the_others(run_config):
@@ -223,8 +217,8 @@ def test_one_etcd_option_is_set_and_removed_without_the_others(run_config):
 
 def shown_values(run_config):
     """Return each setting's value in the table of `config show`, without what it overrides."""
-    rows = (line.split(maxsplit=2) for line in run_config("show").splitlines()[2:])
-    return {name: text.partition("  (over")[0] for name, _, text in rows if name in CLUSTER_FLAGS}
+    rows = (line.split(maxsplit=1) for line in run_config("show").splitlines()[2:])
+    return {name: text.partition("  (over")[0] for name, text in rows if name in CLUSTER_FLAGS}
 
 
 @pytest.mark.parametrize(
@@ -296,7 +290,7 @@ def test_simultaneous_sets_all_take_effect(scheduler, run_config):
     names = ("auto-defrag", "plain-metrics", "restore-older")
     with ThreadPoolExecutor(3) as pool:
         assert list(pool.map(set_one, names)) == [True] * 3
-    assert values_and_sources(run_config, *names) == ["true applied"] * 3
+    assert values_of(run_config, *names) == ["true"] * 3
 
 
 def test_many_sets_cannot_exceed_the_size_limit(run_config):
@@ -404,23 +398,24 @@ def test_apply_names_the_changed_keys_that_it_cannot_apply(
         assert (match and match[1]) == ignored_keys
 
 
-def test_an_overridden_safer_value_is_a_finding_until_its_advice_is_followed(scheduler, run_config):
-    """The scheduler's own file has cluster-size: 3 and reseed-policy: proven.
-
-    A larger size or a shorter member timeout is no finding, but a smaller size or the policy
-    `timeout` is.
-    """
+def test_an_ignored_flag_is_a_finding_until_its_advice_is_followed(scheduler, run_config):
+    """The scheduler's own file has cluster-size: 3 and reseed-policy: proven, the defaults."""
 
     def findings():
-        return " ".join(finding["text"] for finding in scheduler.stats()["findings"])
+        return [
+            f["text"] for f in scheduler.stats()["findings"] if f["reason"] == "settings_differ"
+        ]
 
-    run_config("set", "member-timeout=30s", "cluster-size=5")
-    assert "override" not in findings()
-    assert "override safer ones" in run_config("set", "reseed-policy=timeout", "cluster-size=1")
-    advice = re.search("override safer ones .* etcd-mesos-ctl config (.*), or", findings())[1]
+    run_config("set", "auto-defrag=true")
+    assert not findings()
+    assert "warning: a reseed may give up" in run_config(
+        "set", "reseed-policy=timeout", "cluster-size=1"
+    )
+    [finding] = findings()
+    advice = re.search(r"etcd-mesos-ctl config (set(?: [\w-]+=\w+)+)", finding)[1]
     assert advice == "set cluster-size=3 reseed-policy=proven"
     run_config(*advice.split())
-    assert "override" not in findings()
+    assert not findings()
 
 
 @contextmanager
@@ -459,9 +454,9 @@ def test_a_change_whose_answer_is_lost_succeeds(scheduler, run_config):
     """
     with relay_that_drops_post_responses(scheduler.admin, delivered=True) as admin:
         assert "in effect" in run_config("set", "auto-defrag=true", f"-admin={admin}")
-        assert values_and_sources(run_config, "auto-defrag") == ["true applied"]
+        assert values_of(run_config, "auto-defrag") == ["true"]
         assert json_result(run_config, "reset", f"-admin={admin}")["changed"]
-    assert values_and_sources(run_config, "auto-defrag") == ["false default"]
+    assert values_of(run_config, "auto-defrag") == ["false"]
 
 
 def test_a_change_that_may_still_arrive_is_reported_as_unknown(scheduler, monkeypatch):

@@ -7,6 +7,7 @@ import pytest
 from attrs import evolve
 from hypothesis import given, reject, settings
 from hypothesis import strategies as st
+from pyrage.x25519 import Identity
 
 from etcdmesos.backups.retention import Keep
 from etcdmesos.cli import scheduler_flags
@@ -40,6 +41,7 @@ TEXTS = {
     "sandbox-cpu-limit": st.floats(0.2, 64).map(str),
     "etcd-option": st.sampled_from(["log-level=warn", "log-level=info", LONG_OPTION]),
     "auto-compaction-retention": st.sampled_from(["0", "12", "90m", "7d"]),
+    "backup-public-key": st.sampled_from([str(Identity.generate().to_public()) for _ in "ab"]),
     "backup-keep": st.sampled_from(["48", "010", "7d", "48,daily=7"]),
 }
 
@@ -80,22 +82,19 @@ assignments = st.lists(
 
 
 class ConfiguredCluster:
-    """A healthy cluster of three.  `from_file` says whether `own_flags` came from a config file."""
+    """A healthy cluster of three, which was created with `own_flags`."""
 
-    def __init__(self, own_flags, from_file):
-        self.from_file = frozenset(own_flags if from_file else ())
+    def __init__(self, own_flags):
         self.own_config = with_values(
             SchedulerConfig(master="m:5050", mesos_role="etcd"), None, own_flags
         )
         self.stage = stage = Stage()
         stage.play("given healthy")
-        settings = evolve(
-            stage.model.settings.with_config(self.own_config), from_file=self.from_file
+        stage.settings = evolve(
+            stage.settings.with_config(self.own_config), given=frozenset(own_flags)
         )
-        stage.model = evolve(stage.model, settings=settings)
-        if retention := settings.auto_compaction:  # a takeover saves it
-            record = evolve(stage.model.record, auto_compaction=retention)
-            stage.model = evolve(stage.model, record=record)
+        stage.stored = evolve(stage.stored, config=None)  # so this scheduler supplies them
+        stage.play("failover")
 
     @property
     def values(self):
@@ -121,13 +120,13 @@ class ConfiguredCluster:
         return self.store(e.SetConfigAsked, config)
 
 
-@given(assignments, st.booleans(), st.lists(assignments, min_size=1, max_size=3), st.integers(1, 7))
-def test_set_changes_no_other_value(own_flags, from_file, commands, size):
-    """`own_flags` are the scheduler's settings at its start, from a file if `from_file` is true.
+@given(assignments, st.lists(assignments, min_size=1, max_size=3), st.integers(1, 7))
+def test_set_changes_no_other_value(own_flags, commands, size):
+    """`own_flags` are the scheduler's settings at its start.
 
     Each of `commands` has the values of one `config set`.  An earlier `resize` must survive it too.
     """
-    cluster = ConfiguredCluster(own_flags, from_file)
+    cluster = ConfiguredCluster(own_flags)
     for values in commands:
         cluster.request(e.ResizeAsked, size=size)
         before = cluster.values
@@ -150,6 +149,7 @@ def meaning(cluster):
     rules = placement_constraints(cluster.stage.model.settings.config)
     return cluster.values | {
         "constraints": rules,
+        "backup-public-key": set(cluster.stage.model.settings.public_keys),
         "backup-keep": Keep.parse(cluster.values["backup-keep"]),
     }
 
@@ -162,12 +162,12 @@ def test_a_shown_value_means_the_same_when_it_is_set(name, data):
     flag = CLUSTER_FLAGS[name]
     texts = data.draw(st.lists(texts_of(flag), max_size=3 if flag.repeatable else 1))
     arguments = [f"{name}={text}" for text in texts]
-    cluster = ConfiguredCluster(parsed(arguments), from_file=True)
+    cluster = ConfiguredCluster(parsed(arguments))
     before = meaning(cluster)
     rows = settings_report(cluster.stage.model, 0.0)["settings"]
     values = parsed([f"{name}={row['value']}" for row in rows if row["name"] == name])
     assert cluster.set(values).details["changes"] == []
-    other = ConfiguredCluster({}, from_file=False)
+    other = ConfiguredCluster({})
     other.set(values)
     assert meaning(cluster) == before
     assert meaning(other)[name] == before[name]
@@ -177,20 +177,20 @@ def test_a_shown_value_means_the_same_when_it_is_set(name, data):
 def test_a_default_in_the_help_can_be_set(flag):
     """The help has either one word, which is a value, or a description."""
     if len(words := default_text(flag).split()) == 1:
-        cluster = ConfiguredCluster({}, from_file=False)
+        cluster = ConfiguredCluster({})
         before = cluster.values
         cluster.set(parsed([f"{flag.name}={words[0]}"]))
         assert cluster.values == before
 
 
-@given(assignments, st.booleans(), st.lists(assignments, max_size=2), st.integers(1, 7))
-def test_applying_an_export_changes_no_value(own_flags, from_file, commands, size):
-    """`own_flags` are the scheduler's settings at its start, from a file if `from_file` is true.
+@given(assignments, st.lists(assignments, max_size=2), st.integers(1, 7))
+def test_applying_an_export_changes_no_value(own_flags, commands, size):
+    """`own_flags` are the scheduler's settings at its start.
 
     After some `config set` commands and a resize, the test exports the settings as YAML and applies
     that file.
     """
-    cluster = ConfiguredCluster(own_flags, from_file)
+    cluster = ConfiguredCluster(own_flags)
     for values in commands:
         cluster.set(values)
     cluster.request(e.ResizeAsked, size=size)
@@ -200,9 +200,9 @@ def test_applying_an_export_changes_no_value(own_flags, from_file, commands, siz
         path = Path(folder) / "settings.yaml"
         path.write_text(setting_texts.to_yaml(entries))
         file = parse_settings(scheduler_flags.FLAGS, scheduler_flags.read_config_file(str(path)))
-    config = with_new_file(cluster.own_config, cluster.from_file, as_json(values_in_file(file)))
+    config = with_new_file(
+        cluster.own_config, cluster.stage.model.record.config, as_json(values_in_file(file))
+    )
     answer = cluster.store(e.ApplyConfigAsked, config)
     assert cluster.values == before
-    # Without an earlier `set`, this is the first time that settings are stored in the record, which
-    # counts as a change.
-    assert (answer.details["changes"], answer.details["changed"]) == ([], not commands)
+    assert (answer.details["changes"], answer.details["changed"]) == ([], False)

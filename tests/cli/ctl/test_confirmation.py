@@ -34,7 +34,8 @@ DESTRUCTIVE_COMMANDS = {
     "defrag": (BACKED_UP, "all earlier revisions"),
     "reopen -force": (BACKED_UP, "can lose new writes"),
     "uninstall c": ("given healthy", "no backup of cluster c"),
-    "uninstall c -wait": (VOLUMES_KEPT, "would be destroyed, and its data deleted"),
+    "uninstall c -wait -without-backup": (VOLUMES_KEPT, "would be destroyed, and its data deleted"),
+    "rebuild -force": (BACKED_UP, "the stored record is archived"),
     "forget c": (BACKED_UP, "the backups of cluster c are kept"),
 }
 """The story before each command, and text that the command must print before its prompt."""

@@ -85,7 +85,7 @@ def test_commands_follow_a_standby_to_the_active_scheduler(
         # Only a standby's status has this note.
         assert "only shows the stored state" not in capsys.readouterr().out
         # Only the active scheduler gives this answer.
-        with pytest.raises(Refused, match="Mesos has not removed framework"):
+        with pytest.raises(Refused, match="Mesos has not removed the framework"):
             ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
@@ -97,7 +97,7 @@ def test_a_standby_whose_host_name_starts_with_https_is_not_assumed_to_use_tls(l
     with scheduler(standby=True, holder=f"n, process 7, admin {leader.address}") as standby:
         address = standby.address.replace("127.0.0.1", "https-1.localhost")
         # Only the active scheduler gives this answer.
-        with pytest.raises(Refused, match="Mesos has not removed framework"):
+        with pytest.raises(Refused, match="Mesos has not removed the framework"):
             ctl.run(["-admin", address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
@@ -255,13 +255,13 @@ def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment
 ) -> None:
     """Flags may precede or follow the command, and `flags[1:]` omits the token file.
 
-    "Mesos has not removed framework" is the scheduler's answer to `forget`, so it shows that the
+    "Mesos has not removed the framework" is the scheduler's answer to `forget`, so it shows that the
     token was accepted.
     """
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
-    with pytest.raises(Refused, match="Mesos has not removed framework"):
+    with pytest.raises(Refused, match="Mesos has not removed the framework"):
         ctl.run([*flags, "forget", "c"] if flags_first else ["forget", *flags, "c"], {})
     with pytest.raises(Refused, match="the token is wrong: ETCD_MESOS_TOKEN does not match"):
         ctl.run(["forget", "c", *flags[1:]], {"ETCD_MESOS_TOKEN": TOKEN + "x"})
