@@ -20,7 +20,7 @@ from etcdmesos.simulation.facts import WriteAcknowledged
 from etcdmesos.simulation.invariants import Violation
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.simulated.backups.storage import UNIX_START
-from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS
+from tests.simulation.scenarios.quorum_risks import REDUCED_CPUS, phase, run_until
 from tests.simulation.world_with_history import WorldWithHistory
 
 PROBE_SECONDS = 3.0
