@@ -26,7 +26,7 @@ def refuses_the_advised_reseed() -> Cores:
     return scheduler_with(actions={"handle_reseed": handle})
 
 
-@planted("last_copies_are_kept")
+@planted("last_copies_are_kept", "it_ends_well")
 def drops_former_members_while_down() -> Cores:
     """Plant a bug: a former member's data is deleted because the seed once had its writes, even if
     no cluster serves them now."""

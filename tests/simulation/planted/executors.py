@@ -2,6 +2,7 @@
 
 from attrs import evolve, frozen
 
+from etcdmesos.cluster.queries import kept_data
 from etcdmesos.executor.commands import Prepare, SendUpdate, StartEtcd
 from etcdmesos.executor.controller import ACTIONS, CONDITIONS
 from etcdmesos.executor.events import EtcdExited
@@ -14,7 +15,12 @@ from etcdmesos.simulation.simulated.executor.host import ExecutorHosts
 from etcdmesos.simulation.simulated.mesos.agent import Container
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
-from tests.simulation.planted.registry import change_commands, executor_with, planted
+from tests.simulation.planted.registry import (
+    change_commands,
+    executor_with,
+    planted,
+    with_patched_module,
+)
 
 
 @planted("the_end_is_told_after_it")
@@ -232,5 +238,6 @@ def believes_a_peer_that_replays_its_log() -> Cores:
 @planted("acknowledged_writes_are_kept", "last_copies_are_kept", "intact_majorities_are_kept")
 def gives_up_on_a_full_disk() -> Cores:
     """Plant a bug: an executor that holds data fails its task after five restarts instead of
-    retrying, and Mesos deletes the sandbox."""
-    return executor_with(conditions={"nothing_to_keep": lambda _: True})
+    retrying.  The scheduler acknowledges that at once, so Mesos deletes the sandbox."""
+    cores = executor_with(conditions={"nothing_to_keep": lambda _: True})
+    return with_patched_module(cores, kept_data, is_sandbox_needed=lambda *_: False)

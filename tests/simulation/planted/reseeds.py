@@ -239,7 +239,7 @@ def forgets_voters_added_by_hand() -> Cores:
     return _with_false_record(lambda _model, _now: {"foreign_voters": ()})
 
 
-@planted("nothing_is_seeded_beside_outsiders")
+@planted("nothing_is_seeded_beside_outsiders", "reseeds_only_when_quorum_is_gone")
 def forgets_voters_outside() -> Cores:
     """Plant a bug: a reseed ignores voters that run outside Mesos, although they may be serving."""
 

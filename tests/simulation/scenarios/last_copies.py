@@ -12,7 +12,7 @@ from tests.simulation.scenarios.returning_data import VOLUMES, cluster_with_rece
 
 def only_former_members_are_left(cores=None):
     """The reseeded member's machine is destroyed before the former members' volumes return."""
-    world = cluster_with_recent_writes(cores, **VOLUMES)
+    world = cluster_with_recent_writes(cores, reseed_policy="timeout", **VOLUMES)
     world.inject(ReseededMemberDies(seconds=20.0))
     run_until(world, lambda: not world.executors.running)
     world.run(30.0)

@@ -157,7 +157,7 @@ def a_successor_lacks_the_applied_option(cores: Cores | None = None) -> World:
     """The operator applies an option.  Then the scheduler and a member die."""
     world = healthy_cluster(cores, agents=6)
     world.operator.apply_config(etcd_option=(APPLIED_OPTION,))
-    run_until(world, lambda: saved_record(world).config is not None)
+    run_until(world, lambda: APPLIED_OPTION in saved_record(world).config.etcd_option)
     world.scheduler.kill()
     executors_by_member(world)[AHEAD].kill()
     return world
@@ -167,7 +167,7 @@ def a_member_dies_before_the_rollout(cores: Cores | None = None) -> World:
     """The operator applies an option.  Then a member dies, and its data stays."""
     world = healthy_cluster(cores, agents=5, keeps_sandboxes=True)
     world.operator.apply_config(etcd_option=(APPLIED_OPTION,))
-    run_until(world, lambda: saved_record(world).config is not None)
+    run_until(world, lambda: APPLIED_OPTION in saved_record(world).config.etcd_option)
     executors_by_member(world)[AHEAD].kill()
     return world
 
