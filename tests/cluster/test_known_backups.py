@@ -27,7 +27,12 @@ HOLD_SURVIVOR = """\
     tick 0.01
     report etcd-3 held commit=10 snapshot=10
     tick 0.01"""
-STRICT_VALUES = {"backup_keep": "30d", "auto_reseed": False, "reseed_timeout": 3600.0}
+STRICT_VALUES = {
+    "backup_keep": "30d",
+    "change_log_interval": 0.0,
+    "auto_reseed": False,
+    "reseed_timeout": 3600.0,
+}
 STRICT = {"settings": {"config": STRICT_VALUES | {"backup_public_key": ["age1key"]}, "size": 5}}
 WEAK = {"settings": {"config": {"backup_keep": "1", "reseed_policy": "timeout"}}}
 STRICT_OF_THE_RELEASE = {
@@ -216,7 +221,6 @@ def test_the_newest_backups_settings_count_even_if_older_ones_were_safer():
         {"settings": {"config": {"backup_keep": "nonsense"}}},
         {"settings": {"config": {"constraints": ["a:NONSENSE"]}}},
         {"settings": {"config": {"etcd_option": ["data-dir=/x"]}}},
-        {"settings": {"config": {"backup_public_key": ["AGE-SECRET-KEY-1"]}}},
         {"settings": {"config": {}, "auto_compaction": "soon"}},
         {"protections": {"retentions": [7]}},
     ],

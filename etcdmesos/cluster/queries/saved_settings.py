@@ -12,6 +12,7 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.state.upgrade import Protections
 from etcdmesos.errors import BadUsage
+from etcdmesos.etcd.options import compaction_retention
 
 _converter = cattrs.Converter(omit_if_default=True, unstruct_collection_overrides={tuple: list})
 
@@ -47,6 +48,7 @@ def settings_in(backup: Manifest, current: ClusterConfig) -> SavedSettings | Non
     try:
         if backup.settings:
             saved = _converter.structure(backup.settings, SavedSettings)
+            compaction_retention(saved.auto_compaction)
         else:
             former = _converter.structure(backup.protections, Protections)
             former = evolve(former, public_keys=backup.public_keys)
