@@ -245,7 +245,9 @@ def test_the_invariants_notice_more_members_than_the_cluster_size() -> None:
     after = evolve(model, record=evolve(model.record, members=members, next_member=5))
     with pytest.raises(InvariantBroken, match="exceed the cluster size"):
         check_invariants(model, Step(model=after))
-    rebuilding = evolve(model.record, members=(), starts_from=Origin.REBUILT)
+    rebuilding = evolve(
+        model.record, members=(), next_member=1, served=False, starts_from=Origin.REBUILT
+    )
     check_invariants(evolve(model, record=rebuilding), Step(model=after))
 
 

@@ -1,7 +1,7 @@
 """Once a cluster has served, no scheduler's file changes its settings, however old the file is."""
 
 from attrs import evolve
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdmesos.cluster.queries.setting_values import as_texts, values_in_effect
@@ -80,6 +80,7 @@ def in_effect(stage: Stage):
 
 
 @given(st.tuples(values, values, values), st.lists(steps, min_size=1, max_size=8))
+@example(({}, {"cluster_size": 7}, {}), [("resize", 3), ("apply", {}), ("take over", 1)])
 def test_only_commands_change_settings_but_a_larger_size_grows_a_cluster(files, history):
     """The first of `files` creates the cluster, and then the steps of `history` follow."""
     schedulers = [MACHINE.with_config(ClusterConfig(**file)) for file in files]

@@ -227,7 +227,7 @@ def test_a_removed_framework_is_not_replaced_beside_a_running_cluster():
         tick 15""")
     assert "subscribe" not in stage.play("state fw-2=etcd-1-1\ntick 60")
     assert "etcd-mesos-ctl rebuild" in status_line(stage)
-    assert "put the record aside" in stage.play("rebuild")
+    assert "put the record aside" in stage.play("record stored\nrebuild")
 
 
 def test_a_rebuild_does_not_undo_a_later_teardown():

@@ -32,7 +32,7 @@ NOT_PROBED_YET = """given launched reseed_timeout=10
 starting etcd-1 etcd-2 etcd-3
 tick 70"""
 """The scheduler does not know yet which members are running."""
-NO_QUORUM = """given healthy
+NO_QUORUM = """given healthy reseed_policy=timeout
 etcd etcd-1 leader=none progress=lost
 tick 20
 unreachable etcd-2 etcd-3
@@ -324,10 +324,10 @@ def test_the_page_lists_standby_schedulers_and_asks_to_confirm_disabled_backups(
         window.wait(CONTAINS_TEXT.format("schedulers"), "Standby: node2 (a:1), version 1")
         assert window.texts("#schedulers li") == ["Has -backup-url=s3://b (active: not set)."]
         window.wait(CONTAINS_TEXT.format("findings"), "Backups have stopped")
-        window.press("Accept the weaker settings")
+        window.press("Confirm this backup target")
         window.fill("#action [type=password]", TOKEN)
         window.click("button.do")
-        window.wait(CONTAINS_TEXT.format("dialog"), "no longer has -backup-url=s3://bucket/etcd")
+        window.wait(CONTAINS_TEXT.format("dialog"), "backups are turned off")
 
 
 def add_outage(dashboard):

@@ -255,8 +255,8 @@ def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment
 ) -> None:
     """Flags may precede or follow the command, and `flags[1:]` omits the token file.
 
-    "Mesos has not removed the framework" is the scheduler's answer to `forget`, so it shows that the
-    token was accepted.
+    "Mesos has not removed the framework" is the scheduler's answer to `forget`, so it shows that
+    the token was accepted.
     """
     file = tmp_path / "token"
     file.write_text(TOKEN + "\n")
