@@ -43,7 +43,8 @@ class GrayWatch:
         world.clock.call_after(POLL_SECONDS, self._tick)
         leaders = list(filter(world.observer.clients.can_commit, world.etcd.processes))
         voters = self._visible_voters(leaders[0]) if len(leaders) == 1 else []
-        conditions = (scheduler.process, voters, [leader.raft.term for leader in leaders])
+        terms = [leader.raft.term for leader in leaders]
+        conditions = (scheduler.process, scheduler.is_rebuilding, voters, terms)
         if conditions != self._conditions:
             self._conditions = conditions
             self._voters = voters

@@ -236,7 +236,8 @@ class AdviceFollower:
 
     def _release(self, step: AdvisedStep) -> _Action:
         """Release data.  If the text says that it is missing, first look whether it is back."""
-        if "looks empty" in step.message and self._has_mounted_data(step.arguments):
+        missing = re.findall(r"(etcd-\d+) on \S+ looks empty", step.message)
+        if self._has_mounted_data(tuple(missing)):
             return None
         send = partial(self._world.operator.send, e.ReleaseAsked, members=step.arguments)
         return send if step.arguments else None
