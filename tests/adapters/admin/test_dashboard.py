@@ -327,7 +327,7 @@ def test_the_page_lists_standby_schedulers_and_asks_to_confirm_disabled_backups(
         window.press("Confirm this backup target")
         window.fill("#action [type=password]", TOKEN)
         window.click("button.do")
-        window.wait(CONTAINS_TEXT.format("dialog"), "backups are turned off")
+        window.wait(CONTAINS_TEXT.format("dialog"), "Backups are turned off")
 
 
 def add_outage(dashboard):
