@@ -31,6 +31,7 @@ from etcdmesos.cluster.rollout.running import (
     outdated_voters,
     stop_rollout_of_other_settings,
 )
+from etcdmesos.cluster.state.cluster_config import ClusterConfig
 from etcdmesos.cluster.state.events import (
     ApplyConfigAsked,
     ConfigAsked,
@@ -66,11 +67,18 @@ def _result(before: Model, request: ConfigAsked) -> tuple[Model, Difference]:
         commanded |= difference.names
     else:
         file = request if isinstance(request, ApplyConfigAsked) else None
-        after = after_applying(before, file.settings if file else own_settings(before).config)
+        after = after_applying(before, file.settings if file else _own_config(before))
         omitted = file.omitted if file else ()
         difference = Difference.between(before, after, omitted, commanded)
         commanded = commanded.intersection(omitted) - difference.names
     return evolve(after, record=with_set_by_command(after.record, commanded)), difference
+
+
+def _own_config(model: Model) -> ClusterConfig:
+    """Return this scheduler's own settings.  Keys that it lacks stay, as they do for a file."""
+    own = own_settings(model).config
+    keys = own.backup_public_key or model.settings.config.backup_public_key
+    return evolve(own, backup_public_key=keys)
 
 
 def handle_config(context: Context) -> Context:
