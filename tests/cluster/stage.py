@@ -253,7 +253,7 @@ class Stage(
         - `etcd=VERSION`: The version of the scheduler's etcd.
         - `kept=VERSION`: An etcd version that the scheduler has kept from an earlier start.
         - `ca=NAME`: Use TLS, with the CA of this name.
-        - `backups=yes`: Give the scheduler a backup target.  A URL instead of `yes` is another one.
+        - `backups=yes`: Give the scheduler a backup target.  A URL as the value is another one.
         - `keep=RETENTION`: The value of -backup-keep.
         - `drills=SECONDS`: The time between restore drills.  By default there are none.
         - `change_log=SECONDS`: Enable the change log, with this interval.

@@ -27,7 +27,8 @@ def test_each_alert_links_to_a_runbook_that_has_all_required_sections(rule):
 
 def test_every_runbook_has_an_alert():
     headings = re.findall(r"^#+ (Etcd\w+)$", RUNBOOKS, re.MULTILINE)
-    assert sorted(headings) == sorted({rule["alert"] for rule in rules()})
+    renamed = {"EtcdProtectionWeakened"}  # the released rules link to it
+    assert sorted(headings) == sorted({rule["alert"] for rule in rules()} | renamed)
 
 
 def test_the_sed_command_in_the_alerts_file_makes_every_runbook_link_absolute():
