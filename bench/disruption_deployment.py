@@ -71,7 +71,7 @@ class DeployedCluster(ManagedCluster):
     def findings(self) -> list[str]:
         try:
             return [finding["name"] for finding in self._status().document["findings"]]
-        except EtcdMesosError:  # a rollout restarts the scheduler
+        except EtcdMesosError:
             return []
 
     def settle(self) -> None:
@@ -111,12 +111,6 @@ class DeployedCluster(ManagedCluster):
     def _ctl(self, *arguments: str) -> None:
         access = f"-config={self._config}/scheduler.yaml", f"-admin={ADMIN}"
         commands.ctl(*access, *arguments, seconds=LIMIT_SECONDS)
-
-    def _restart_scheduler(self, flag: str) -> None:
-        self.scheduler.terminate()
-        self.scheduler.wait()
-        self.scheduler = self.start("scheduler", flag)
-        self.settle()
 
     def start(self, program: str, *flags: str) -> subprocess.Popen[bytes]:
         """Start the scheduler or a proxy, with its configuration file and further flags."""

@@ -1,6 +1,5 @@
 """etcd-mesos and its operations, for disruption.py."""
 
-import signal
 import time
 from abc import abstractmethod
 from pathlib import Path
@@ -28,15 +27,12 @@ class ManagedCluster(Cluster):
     @abstractmethod
     def _ctl(self, *arguments: str) -> None: ...
 
-    @abstractmethod
-    def _restart_scheduler(self, flag: str) -> None: ...
-
     def pid(self, member: Member) -> int:
         return etcd_process(self._folder, member.name)
 
     def roll_out(self) -> None:
-        """Restart the scheduler with a new etcd option, and let it apply that to all members."""
-        self._restart_scheduler(f"-etcd-option={self.new_option()}")
+        """Set a new etcd option, and let the scheduler apply it to all members."""
+        self._ctl("config", "set", f"etcd-option={self.new_option()}")
         self._ctl("rollout", "start", "-wait")
 
     def replace(self, member: Member) -> None:
@@ -61,16 +57,15 @@ class MinimalCluster(ManagedCluster):
 
     def __init__(self, etcd: Path, mesos: schedulers.Stand, proxy_port: int) -> None:
         super().__init__(etcd, mesos.folder)
-        self._mesos = mesos
         self._proxy_port = proxy_port
-        self._flags = (
+        self._scheduler = mesos.start_scheduler(
             "-cluster-name=bench",
             f"-etcd-bin={etcd}",
             token_flag(mesos.folder),
             # The tests' schedulers probe more often than the default.
             f"-probe-interval-seconds={fields(SchedulerConfig).probe_interval_seconds.default}",
         )
-        self._start_scheduler()
+        schedulers.wait_until_healthy(self._scheduler)
 
     def members(self) -> list[Member]:
         members = self._scheduler.stats()["members"]
@@ -88,11 +83,3 @@ class MinimalCluster(ManagedCluster):
 
     def _ctl(self, *arguments: str) -> None:
         self._scheduler.ctl(*arguments)
-
-    def _restart_scheduler(self, flag: str) -> None:
-        self._scheduler.daemon.end(signal.SIGTERM)
-        self._start_scheduler(flag)
-
-    def _start_scheduler(self, *flags: str) -> None:
-        self._scheduler = self._mesos.start_scheduler(*self._flags, *flags)
-        schedulers.wait_until_healthy(self._scheduler)

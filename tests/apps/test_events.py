@@ -46,7 +46,7 @@ def test_applications_survive_a_rolling_restart_of_etcd(etcd, assert_undisturbed
 
     `assert_undisturbed` also checks that PostgreSQL did not fail over.
     """
-    etcd.start("-etcd-option=snapshot-count=4321")
+    etcd.start().ctl("config", "set", "etcd-option=snapshot-count=4321")
     etcd.ctl("rollout", "start", "-wait")
     etcd.wait_until_healthy()
     for pid in etcd.etcd_pids().values():

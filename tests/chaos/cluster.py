@@ -96,8 +96,8 @@ class ChaosCluster:
     violations: list[str] = field(factory=list)
     """The violations that were noticed during the run."""
 
-    def _start_scheduler(self, *flags: str) -> SchedulerProcess:
-        return self.stand.start_scheduler(*self.flags, *flags, artifact_port=0)
+    def _start_scheduler(self) -> SchedulerProcess:
+        return self.stand.start_scheduler(*self.flags, artifact_port=0)
 
     def start_schedulers(self) -> None:
         while len(self.schedulers) < 2:
@@ -108,29 +108,18 @@ class ChaosCluster:
         while self.schedulers:
             self.schedulers.pop().kill()
 
-    def rebuild_record(self, size: int) -> None:
-        """Stop all schedulers, start one with -rebuild-record, and then the other without it.
-
-        `size` is needed because the cluster's size was lost with the record.
-        """
-        self._set_flag("-cluster-size", str(size))
-        while self.schedulers:
-            self.schedulers.pop().daemon.end(signal.SIGTERM)
-        self.schedulers.append(self._start_scheduler("-rebuild-record"))
+    def rebuild_record(self) -> None:
+        self.ctl("rebuild", "-wait")
         self.needs_rollout = True
         self.wait_for_phase("healthy")
-        self.start_schedulers()
 
     def restart_schedulers(self, flag: str, value: str) -> None:
         """Restart the schedulers with a new value of `flag`, and wait for a healthy cluster."""
-        self._set_flag(flag, value)
+        others = [other for other in self.flags if not other.startswith(f"{flag}=")]
+        self.flags = (*others, f"{flag}={value}")
         for scheduler in self.schedulers:
             scheduler.daemon.end(signal.SIGTERM)
         self.settle()
-
-    def _set_flag(self, flag: str, value: str) -> None:
-        others = [other for other in self.flags if not other.startswith(f"{flag}=")]
-        self.flags = (*others, f"{flag}={value}")
 
     def wait(self, seconds: float) -> None:
         """Wait for `seconds`, while restarting exited daemons and polling the schedulers."""

@@ -533,11 +533,10 @@ class Faults:
 
     def record_lost(self) -> Fault:
         self.cluster.settle()
-        size = len(self.cluster.members)
         self.cluster.kill_schedulers()
         record.delete(self.cluster.zookeeper)
         yield
-        self._recover_record(size)
+        self._recover_record()
 
     def record_rolled_back(self) -> Fault:
         """Roll ZooKeeper back to a record that is older than one of the members."""
@@ -546,22 +545,21 @@ class Faults:
         cluster.old_records.append(record.copy(cluster.zookeeper))
         cluster.ctl("replace", self._pick_member())
         cluster.settle()
-        size = len(cluster.members)
         cluster.kill_schedulers()
         record.put_back(cluster.zookeeper, self.random.choice(cluster.old_records))
         yield
-        self._recover_record(size)
+        self._recover_record()
 
-    def _recover_record(self, size: int) -> None:
+    def _recover_record(self) -> None:
         """Restart the schedulers, and rebuild the record as docs/guide/runbooks.md describes."""
         cluster = self.cluster
         cluster.start_schedulers()
         cluster.wait_for(
-            lambda: "-rebuild-record" in cluster.stats().get("why", ""),
-            "the scheduler asks for -rebuild-record",
+            lambda: "etcd-mesos-ctl rebuild" in cluster.stats().get("why", ""),
+            "the scheduler asks for a rebuild",
         )
         cluster.wait(self.random.uniform(0.0, 5.0))
-        cluster.rebuild_record(size)
+        cluster.rebuild_record()
 
     # Hosts
 
@@ -691,7 +689,7 @@ class Faults:
             cluster.restart_schedulers("-etcd-bin", str(binary(NEWEST)))
         else:
             count = self.random.randrange(500, 5000)
-            cluster.restart_schedulers("-etcd-option", f"snapshot-count={count}")
+            cluster.ctl("config", "set", f"etcd-option=snapshot-count={count}")
         cluster.ctl("rollout", "start")
         cluster.needs_rollout = False
         yield

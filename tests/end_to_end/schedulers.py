@@ -35,6 +35,7 @@ SESSION_SECONDS = 10.0
 """Seconds after which ZooKeeper lets the next scheduler take over.  A scheduler gives ZooKeeper a
 third of that to answer, which a busy machine needs."""
 SESSION_FLAG = f"-zk-session-timeout-seconds={SESSION_SECONDS:g}"
+REBUILD_ADVICE = "etcd-mesos-ctl rebuild"
 
 
 @define(eq=False)
@@ -77,6 +78,20 @@ class SchedulerProcess:
         Raises OSError if the scheduler does not respond; `until` retries that.
         """
         return stats(self.admin)
+
+    def wait_until_active(self) -> None:
+        """Wait until this scheduler has claimed the record, and so accepts commands."""
+        until(lambda: (s := self.stats())["role"] == "leader" and s["epoch"], "it has the record")
+
+    def wait_for_rebuild_advice(self) -> None:
+        until(lambda: REBUILD_ADVICE in self.stats()["why"], "the status advises a rebuild")
+
+    def uninstall_and_forget(self, *flags: str, name: str = "mycluster") -> None:
+        """Remove the cluster and archive its record, after which this scheduler exits."""
+        self.wait_until_active()
+        self.ctl("uninstall", name, "-wait", *flags)
+        self.ctl("forget", name)
+        assert self.wait_for_exit() == 0
 
     def wait_for_exit(self) -> int:
         """Wait for the scheduler to exit by itself, and return its exit status."""

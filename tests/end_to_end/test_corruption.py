@@ -110,8 +110,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         assert f"{bad} does not restore: " in cluster.ctl(*drill_command, status=1)
         assert "its hash matches the members' hash" in cluster.ctl(*drill_command, good)
 
-        cluster.restart_scheduler("-backup-drill-interval=1s")
-        cluster.wait_until_healthy()
+        cluster.ctl("config", "set", "backup-drill-interval=1s")
         drill_file = tmp_path / "backups" / "mycluster" / f"{bad}.drill"
         until(drill_file.exists, "the stored result")
         assert "does not restore" in json.loads(drill_file.read_text())["failure"]
@@ -124,10 +123,11 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         assert f"{bad} failed its restore drill" in cluster.ctl("backup", "verify", bad, status=1)
 
         # Another backup is taken at once, and has the same damage.
-        # The suffix -e2 marks a backup by the second scheduler (epoch 2).
-        until(
-            lambda: len(list(drill_file.parent.glob("*-e2.drill"))) == 1, "the next backup's drill"
-        )
+        def has_drilled_later_backup() -> bool:
+            newest = cluster.backups()["newest"]["name"]
+            return newest != bad and drill_file.with_stem(newest).exists()
+
+        until(has_drilled_later_backup, "the next backup's drill")
         assert "failed its restore drill" in cluster.ctl("restore", "-prefix=key-", status=1)
 
         output = cluster.ctl("restore", "-over-living", "-older", "-wait")

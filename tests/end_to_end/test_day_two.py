@@ -97,7 +97,8 @@ def test_a_rollout_upgrades_etcd_in_place_despite_scheduler_kills(tmp_path: Path
         ):
             first.daemon.end(signal.SIGTERM)
             # This scheduler has the newer etcd (VERSION), which is the tests' default.
-            cluster = RealCluster(stand, "-etcd-option=snapshot-count=5000").start()
+            cluster = RealCluster(stand).start()
+            cluster.ctl("config", "set", "etcd-option=snapshot-count=5000")
             assert [member["version"] for member in cluster.wait_until_healthy()["members"]] == [
                 OLD_VERSION
             ] * 3
@@ -149,13 +150,11 @@ def test_a_rollout_can_be_undone_midway_and_a_later_rollout_completes(tmp_path: 
             assert versions() == [OLD_VERSION] * 3
 
             second.daemon.end(signal.SIGTERM)
-            third = stand.start_scheduler(
-                *flags,
-                "-sandbox-cpu-limit=0.5",
-                f"-executor-bin={executor_with_new_hash(tmp_path)}",
-                f"-constraints=hostname:UNLIKE:{re.escape(excluded['hostname'])}",
-            )
+            new_executor = f"-executor-bin={executor_with_new_hash(tmp_path)}"
+            third = stand.start_scheduler(*flags, new_executor)
             wait_until_healthy(third)
+            constraint = f"constraints=hostname:UNLIKE:{re.escape(excluded['hostname'])}"
+            third.ctl("config", "set", "sandbox-cpu-limit=0.5", constraint)
             third.ctl("rollout", "start", "-wait")
             after = wait_until_healthy(third)["members"]
             assert versions() == [VERSION] * 3

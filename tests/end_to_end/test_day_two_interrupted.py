@@ -40,10 +40,10 @@ def cluster_under_load(tmp_path: Path) -> Iterator[RealCluster]:
 
 
 def restart_with_flags(cluster: RealCluster, *flags: str) -> None:
-    """Restart the scheduler with these flags, which all later ones get too."""
+    """Restart the scheduler with these flags, which all later ones get too, and store them."""
     cluster.scheduler.daemon.end(signal.SIGTERM)
     cluster.flags += flags
-    cluster.start()
+    cluster.start().ctl("config", "reset")
 
 
 def kill_schedulers_until(

@@ -25,13 +25,12 @@ def test_a_record_that_was_in_memory_is_rebuilt_once_and_then_outlasts_restarts(
         released.kill()
 
         flags += (f"-state-dir={tmp_path}/state",)
-        blocked = stand.start_scheduler(*flags)
-        until(lambda: "-rebuild-record" in blocked.stats()["why"], "the status advises a rebuild")
-        blocked.kill()
-        for more in (("-rebuild-record",), ()):
-            stand.schedulers[-1].kill()
-            scheduler = stand.start_scheduler(*flags, *more)
-            wait_until_healthy(scheduler)
+        rebuilding = stand.start_scheduler(*flags)
+        rebuilding.wait_for_rebuild_advice()
+        rebuilding.ctl("rebuild", "-wait")
+        rebuilding.kill()
+        scheduler = stand.start_scheduler(*flags)
+        wait_until_healthy(scheduler)
         assert (stand.framework_ids(), stand.etcd_pids("etcd-1")) == (framework, pids)
 
         def anonymous_log_status() -> int:

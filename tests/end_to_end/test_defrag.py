@@ -1,6 +1,5 @@
 """etcd's quota is reached, and one command lets clients write again."""
 
-import signal
 import subprocess
 from pathlib import Path
 
@@ -8,7 +7,7 @@ import pytest
 
 from tests.end_to_end.clusters import local_cluster
 from tests.end_to_end.commands import CTL, try_run
-from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, user_flag
+from tests.end_to_end.credentials import CHEAP_LOGINS, ROOT, token_flag, user_flag
 from tests.end_to_end.json_api import put
 from tests.end_to_end.reseeds import etcd_status
 from tests.end_to_end.schedulers import (
@@ -154,19 +153,24 @@ def test_auto_defrag_reclaims_free_pages_before_the_quota_is_reached(
 
 @pytest.mark.long
 def test_no_member_is_launched_with_a_quota_below_the_database_size(tmp_path: Path) -> None:
-    """A member with too small a quota would raise NOSPACE and stop writes on the whole cluster."""
+    """A member with too small a quota would raise NOSPACE and stop writes on the whole cluster.
+
+    The database outgrows a new quota that no rollout has given to the members yet.
+    """
     with running_stand(tmp_path) as stand:
-        first = stand.start_scheduler()
-        endpoints = [member["clientURL"] for member in wait_until_healthy(first)["members"]]
-        first.daemon.end(signal.SIGTERM)
-        second = stand.start_scheduler("-etcd-option=quota-backend-bytes=10000")
-        until(lambda: "quota_too_small" in second.reasons(), "the quota is reported")
+        scheduler = stand.start_scheduler(token_flag(tmp_path))
+        endpoints = [member["clientURL"] for member in wait_until_healthy(scheduler)["members"]]
+        set_quota = ("config", "set", "etcd-option=quota-backend-bytes=10000")
+        assert "quota" in scheduler.ctl(*set_quota, status=1)
+        scheduler.ctl("config", "set", f"etcd-option=quota-backend-bytes={QUOTA}")
+        for _ in range(5):
+            put(endpoints[0], "large", "x" * (QUOTA // 4))
+        until(lambda: "quota_too_small" in scheduler.reasons(), "the quota is reported")
         stand.destroy_member("etcd-2")
-        until(lambda: member_names(second) == ["etcd-1", "etcd-3"], "the dead member is removed")
-        until(lambda: "waiting_for_larger_quota" in second.reasons(), "the replacement waits")
+        until(lambda: member_names(scheduler) == ["etcd-1", "etcd-3"], "the dead member is removed")
+        until(lambda: "waiting_for_larger_quota" in scheduler.reasons(), "the replacement waits")
         etcdctl("3.5.30", endpoints[0], "put", "key", "value")
         # No new member was created.  etcd-2 may have been restarted, which keeps its former quota.
         assert stand.record()["next_member"] == SIZE + 1
-        second.daemon.end(signal.SIGTERM)
-        third = stand.start_scheduler()
-        assert wait_until_healthy(third)["findings"] == []
+        scheduler.ctl("config", "unset", "etcd-option")
+        assert wait_until_healthy(scheduler)["findings"] == []

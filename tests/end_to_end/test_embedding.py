@@ -19,6 +19,7 @@ from tests.end_to_end.stand import BIN, Daemon, until
 from tests.end_to_end.writer import lost_revisions
 from tests.support.pages import blocks
 from tests.support.real_etcd import binary
+from tests.support.waiting import LIMIT
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "embedded_scheduler.py"
 EXECUTOR = BIN / "etcd-mesos-executor"
@@ -143,7 +144,9 @@ def test_two_schedulers_in_one_process_use_custom_adapters(tmp_path, caplog):
                 first.etcdctl("put", "owner", "first")
                 second.etcdctl("put", "owner", "second")
                 assert_custom_target_is_usable(first, tmp_path / "first")
-            assert "uninstalled" in first_scheduler(evolve(config, uninstall="first")).run()
+                assert "uninstalled" in first.ctl("uninstall", "first", "-wait")
+                first.ctl("forget", "first")
+                assert "was archived" in scheduler.wait(LIMIT)
 
             second.ctl("resize", "1", "-wait")
             with first_scheduler(evolve(config, restore_from="latest")) as scheduler:

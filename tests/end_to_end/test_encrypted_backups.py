@@ -54,7 +54,9 @@ def test_encrypted_backups_are_read_and_restored_only_with_a_private_key(tmp_pat
         cluster.flags = tuple(flag for flag in cluster.flags if flag not in PUBLIC_KEY_FLAGS)
         cluster.restart_scheduler(key_flag)
         url = cluster.wait_until_healthy()["members"][0]["clientURL"]
-        assert f"set {' '.join(PUBLIC_KEY_FLAGS)}, or" in cluster.ctl("status")
+        settings = cluster.ctl("config", "export")
+        assert KEY.public in settings
+        assert SPARE_KEY.public in settings
         cluster.back_up()
         put(url, "key-7", PLAINTEXT.decode())
         last = int(call(url, "/v3/maintenance/status", {})["header"]["revision"])

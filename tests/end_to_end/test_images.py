@@ -121,7 +121,8 @@ def test_members_in_a_container_image_lose_no_data_in_a_power_cut(
 def test_the_cluster_is_reseeded_from_the_only_member_whose_sandbox_survives_a_power_cut(
     mesos, stand
 ):
-    before = wait_until_healthy(stand.start_scheduler(IMAGE_FLAG))
+    flags = (IMAGE_FLAG, "-reseed-timeout=20")
+    before = wait_until_healthy(stand.start_scheduler(*flags))
     survivor, *lost = before["members"]
     put(survivor["clientURL"], "key", "kept")
     put(survivor["clientURL"], "next", "etcd saves its commit index with the next entry")
@@ -129,7 +130,7 @@ def test_the_cluster_is_reseeded_from_the_only_member_whose_sandbox_survives_a_p
     reboot_agents(mesos)
     for member in lost:
         shutil.rmtree(Path(member["sandbox"]).parents[3])  # all of the framework's sandboxes
-    after = wait_until_healthy(start_all_machines(mesos, stand, IMAGE_FLAG, "-reseed-timeout=20"))
+    after = wait_until_healthy(start_all_machines(mesos, stand, *flags))
     assert after["cluster_reseeds"] == 1
     assert keys(after["members"][0]["clientURL"], "key") == {"key": "kept"}
 
@@ -157,11 +158,9 @@ def test_a_backup_stored_outside_the_container_image_can_be_restored(mesos, stan
 
 @pytest.mark.long
 def test_a_rollout_restarts_members_in_the_container_image_without_losing_writes(stand):
-    flags = operator_flags(stand)
-    before = wait_until_healthy(stand.start_scheduler(*flags))
-    stand.schedulers[-1].kill()
-    scheduler = stand.start_scheduler(IMAGE_FLAG, *flags)
-    wait_until_healthy(scheduler)
+    scheduler = stand.start_scheduler(*operator_flags(stand))
+    before = wait_until_healthy(scheduler)
+    scheduler.ctl("config", "set", IMAGE_FLAG.removeprefix("-"))
     urls = [member["clientURL"] for member in before["members"]]
     with Writer(urls) as writer:
         scheduler.ctl("rollout", "start", "-wait")

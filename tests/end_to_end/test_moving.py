@@ -103,13 +103,15 @@ def test_adoption_and_move_out_complete_despite_scheduler_kills(
 
 
 def assert_moved_out(mover: Mover, writer: Writer, cluster_ids: set[str]) -> None:
-    """Assert that only external members remain and have every write, and uninstall."""
+    """Assert that only external members remain and have every write, and forget the cluster."""
     urls = mover.client_urls()
     writer.urls = lambda: urls
     assert mover.external.running_among(*FINAL_MEMBERS) == list(FINAL_MEMBERS)
     until(lambda: mover.cluster.stand.framework_ids() == [], "the framework is removed")
     mover.cluster.scheduler.daemon.end(signal.SIGTERM)
-    mover.cluster.restart_scheduler("-uninstall=mycluster")
+    mover.cluster.restart_scheduler()
+    mover.cluster.scheduler.wait_until_active()
+    mover.cluster.ctl("forget", "mycluster")
     assert mover.cluster.scheduler.wait_for_exit() == 0
     assert not mover.cluster.stand.record_file.exists()
     writer.stop()

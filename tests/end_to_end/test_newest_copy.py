@@ -90,7 +90,7 @@ def test_no_empty_cluster_starts_after_the_scheduler_state_and_the_framework_are
     """The record is lost, and then Mesos removes the framework, as after its failover timeout.
 
     The scheduler has seen the old framework's tasks, so neither it nor the next scheduler starts an
-    empty cluster until the operator runs -uninstall.
+    empty cluster until the operator uninstalls and forgets this one.
     """
     with running_cluster(tmp_path, QUICK_RESEED) as cluster:
         cluster.scheduler.kill()
@@ -112,8 +112,7 @@ def test_no_empty_cluster_starts_after_the_scheduler_state_and_the_framework_are
             lambda: "cluster_existed" in cluster.scheduler.reasons(), "the next scheduler waits too"
         )
         assert cluster.stand.record()["members"] == []
-        cluster.scheduler.kill()
-        assert cluster.stand.start_scheduler("-uninstall=mycluster").wait_for_exit() == 0
+        cluster.scheduler.uninstall_and_forget()
         wait_until_healthy(cluster.stand.start_scheduler(*cluster.flags))
 
 
@@ -161,8 +160,10 @@ def test_backups_of_a_lost_cluster_block_the_start_of_an_empty_cluster(tmp_path:
         assert orders_in(cluster) == {}
 
         cluster.ctl("backup", "now", "-wait")
-        cluster.restart_scheduler("-uninstall=mycluster", "-backup-url=")
-        assert cluster.scheduler.wait_for_exit() == 0
+        cluster.restart_scheduler("-backup-url=")
+        cluster.scheduler.wait_until_active()
+        assert "-without-backup" in cluster.ctl("uninstall", "mycluster", status=1)
+        cluster.scheduler.uninstall_and_forget("-without-backup")
         cluster.start().ctl("backup", "now", "-wait")
         cluster.ctl("uninstall", "mycluster", "-wait")
         cluster.scheduler.kill()

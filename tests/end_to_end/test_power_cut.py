@@ -96,6 +96,7 @@ def test_a_member_whose_agent_never_returns_is_replaced(
 
     The other two members serve, and etcd-4 replaces etcd-1 on the fourth agent.
     """
+    flags = ("-member-timeout=10", *flags)
     with (
         mesos(tmp_path, agents=4) as apache_mesos,
         stand_on_master(tmp_path, apache_mesos.master.address) as stand,
@@ -105,7 +106,7 @@ def test_a_member_whose_agent_never_returns_is_replaced(
         with Writer([member["clientURL"] for member in before["members"]]) as writer:
             cut_power(apache_mesos, stand)
         apache_mesos.master.start()
-        scheduler = stand.start_scheduler("-member-timeout=10", *flags)
+        scheduler = stand.start_scheduler(*flags)
         for agent in apache_mesos.agents:
             if not agent.address.startswith(hosts["etcd-1"]):
                 agent.start()

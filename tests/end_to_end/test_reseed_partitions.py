@@ -70,8 +70,8 @@ def test_only_the_timeout_policy_reseeds_while_the_majority_is_partitioned_away(
             lambda: "second_cluster_possible" in cluster.scheduler.reasons(),
             "the previous policy still applies",
         )
-        # The weaker policy takes effect only when the operator confirms it.
-        cluster.ctl("acknowledge", "protection")
+        # A flag changes nothing in an existing cluster.
+        cluster.ctl("config", "set", "reseed-policy=timeout")
         report = wait_for_reseed(cluster)
         assert time.monotonic() - began >= RESEED_TIMEOUT
         assert not report["proven"]

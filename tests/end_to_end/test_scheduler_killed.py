@@ -1,7 +1,7 @@
 """A scheduler can be killed at any moment without disturbing the cluster or losing its state."""
 
 import json
-import signal
+import subprocess
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from etcdmesos.adapters.stores.history import FileHistory
+from tests.end_to_end.commands import CTL
+from tests.end_to_end.credentials import token_flag
 from tests.end_to_end.schedulers import (
     catch_replacement_at,
     listed_voters,
@@ -126,29 +128,27 @@ def test_a_member_replacement_completes_after_a_scheduler_kill_at_any_step(tmp_p
 
 @pytest.mark.long
 def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Path) -> None:
-    """No task, framework or record remains."""
+    """No task or framework remains, and after `forget` no record."""
+    token = token_flag(tmp_path)
     with running_stand(tmp_path) as stand:
-        first = stand.start_scheduler()
+        first = stand.start_scheduler(token)
         wait_until_healthy(first)
-        first.daemon.end(signal.SIGTERM)
-        wrong_name = stand.start_scheduler("-uninstall=yourcluster")
-        # A wrong name is bad usage, and `etcd_pids` asserts that the members still run.
-        assert wrong_name.wait_for_exit() == 2
+        assert "manages cluster mycluster" in first.ctl("uninstall", "yourcluster", status=1)
+        # `etcd_pids` asserts that the members still run.
         stand.etcd_pids("etcd-1", "etcd-2", "etcd-3")
         framework = stand.record()["framework_id"]
-        second = stand.start_scheduler("-uninstall=mycluster")
-        poll_without_pause(
-            lambda: bool(stand.record()["uninstalling"]), "the uninstall request is saved"
-        )
-        second.kill()
-        third = stand.start_scheduler("-uninstall=mycluster")
-        assert third.wait_for_exit() == 0
-        assert "cluster mycluster is uninstalled" in third.daemon.lines[-1]
-        assert not stand.record_file.exists()
+        with subprocess.Popen([CTL, *first.access, "uninstall", "mycluster"]) as command:
+            poll_without_pause(
+                lambda: bool(stand.record()["uninstalling"]), "the uninstall request is saved"
+            )
+            first.kill()
+            command.kill()
+        second = stand.start_scheduler(token)
+        until(lambda: "uninstalled" in second.reasons(), "the cluster is uninstalled")
         assert stand.framework_ids() == []
         assert stand.framework_ids("completed_frameworks") == [framework]
         assert not [line for line in processes_below(tmp_path) if "--name=etcd-" in line]
         assert get(stand.master, "/state")[0] == 200
-        repeated = stand.start_scheduler("-uninstall=mycluster")
-        # Another uninstall is bad usage, because no cluster is left.
-        assert repeated.wait_for_exit() == 2
+        # A job may repeat the command.
+        second.uninstall_and_forget()
+        assert not stand.record_file.exists()

@@ -69,7 +69,7 @@ def test_enabling_and_disabling_tls_under_load_loses_no_write(tmp_path, disable_
     ):
         cluster = RealCluster(stand)
         start_with_all_features(cluster)
-        cluster.flags += ("-plain-metrics",)
+        cluster.ctl("config", "set", "plain-metrics=true")
         cluster.start(*tls.scheduler_flags, "-tls-optional")
         with writing(cluster):
             run_to_completion(cluster, "rollout", "start")

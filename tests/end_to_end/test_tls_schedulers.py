@@ -24,14 +24,15 @@ def test_a_cluster_survives_the_loss_of_its_ca_key(tmp_path) -> None:
     lost_ca, new_ca = (
         Certificates.create(tmp_path / name).scheduler_flags for name in ("lost", "new")
     )
-    short_timeouts = ("-member-timeout=5", "-reseed-timeout=5")
     with running_stand(tmp_path) as stand:
         first = stand.start_scheduler(*lost_ca)
         before = wait_until_healthy(first)
         names = [member["name"] for member in before["members"]]
         pids = stand.etcd_pids(*names)
         first.kill()
-        second = stand.start_scheduler(*new_ca, *short_timeouts)
+        second = stand.start_scheduler(*new_ca, token_flag(tmp_path))
+        second.wait_until_active()
+        second.ctl("config", "set", "member-timeout=5", "reseed-timeout=5")
 
         def all_reject_scheduler() -> bool:
             return [finding["name"] for finding in second.stats()["findings"]] == 3 * ["no_access"]
@@ -42,6 +43,7 @@ def test_a_cluster_survives_the_loss_of_its_ca_key(tmp_path) -> None:
         assert all_reject_scheduler()
         assert second.stats()["phase"] == "degraded"
         assert stand.etcd_pids(*names) == pids
+        second.ctl("config", "unset", "member-timeout", "reseed-timeout")
         second.kill()
         third = stand.start_scheduler(*new_ca)
         until(lambda: len(third.stats()["findings"]) == 3, "the next scheduler is rejected too")

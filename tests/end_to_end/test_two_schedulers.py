@@ -83,9 +83,11 @@ def test_a_standby_takes_over_from_a_killed_paused_or_cut_off_scheduler(tmp_path
         url = servers.url("/made/if/missing")
         killed = join_election(stand, url)
         wait_until_healthy(killed)
-        paused = join_election(stand, url, flags=["-compare-interval=1h"])
+        paused = join_election(stand, url, flags=["-certificate-domain=example.org"])
         assert_is_standby(paused, killed)
-        wait_for_status(killed, f"({paused.admin}) has -compare-interval=3600 (active: 600)\n")
+        wait_for_status(
+            killed, f"({paused.admin}) has -certificate-domain=example.org (active: not set)\n"
+        )
         framework, members = stand.framework_ids(), member_names(killed)
         pids = stand.etcd_pids(*members)
         assert_takes_over(paused, killed.kill)

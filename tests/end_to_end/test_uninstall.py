@@ -75,7 +75,9 @@ def test_an_uninstall_ends_when_the_agent_of_a_replaced_member_is_marked_gone(
     until(lambda: first.members_with_finding("out_of_reach"), "the member is unreachable")
     first.ctl("replace", "etcd-1", "-wait")
     first.kill()
-    scheduler = stand.start_scheduler(token_flag(stand.folder), "-uninstall=mycluster")
+    scheduler = stand.start_scheduler(token_flag(stand.folder))
+    scheduler.wait_until_active()
+    scheduler.ctl("uninstall", "mycluster")
     gone = {"agent_id": {"value": awaited_agent_id(scheduler)}}
     request = urllib.request.Request(
         f"http://{apache_mesos.master.address}/api/v1",
@@ -83,7 +85,7 @@ def test_an_uninstall_ends_when_the_agent_of_a_replaced_member_is_marked_gone(
         {"Content-Type": "application/json"},
     )
     urllib.request.urlopen(request, timeout=LIMIT).close()
-    assert scheduler.wait_for_exit() == 0
+    until(lambda: "uninstalled" in scheduler.reasons(), "the cluster is uninstalled")
     agent.resume()
     until(lambda: "already marked gone" in apache_mesos.master.log(), "the agent is rejected")
     assert_master_survives(apache_mesos)

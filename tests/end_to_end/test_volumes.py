@@ -56,8 +56,9 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
         wait_until_healthy(first)
         assert volume_states(stand) == {}
         first.kill()
-        scheduler = stand.start_scheduler(*VOLUME_FLAGS)
+        scheduler = stand.start_scheduler(*VOLUME_FLAGS, token_flag(tmp_path))
         wait_until_healthy(scheduler)
+        scheduler.ctl("config", "reset")
         stand.destroy_member("etcd-1")
         until(lambda: "etcd-4" in member_names(scheduler), "the member is replaced")
         before = wait_until_healthy(scheduler)
@@ -89,8 +90,8 @@ def test_new_members_get_volumes_that_are_destroyed_on_replacement_or_uninstall(
         )
 
         scheduler.kill()
-        last = stand.start_scheduler(*VOLUME_FLAGS, "-uninstall=mycluster")
-        assert last.wait_for_exit() == 0
+        last = stand.start_scheduler(*VOLUME_FLAGS, token_flag(tmp_path))
+        last.uninstall_and_forget()
         assert members_disk(apache_mesos) == {}
         remaining = [path.name.partition(".")[0] for path in tmp_path.rglob("volumes/roles/etcd/*")]
         assert remaining == ["etcd-5"], "only the volume on the gone agent remains"
@@ -158,7 +159,9 @@ def test_a_static_reservation_survives_a_rebuild_and_an_uninstall_without_a_reco
         until(lambda: not _agent(apache_mesos)["used_resources"]["cpus"], "the executor has exited")
         post_to_master(apache_mesos.master.address, "/api/v1", _teardown(*stand.framework_ids()))
         apache_mesos.restart_master()
-        scheduler = stand.start_scheduler(*VOLUME_FLAGS, "-cluster-size=1", "-rebuild-record")
+        scheduler = stand.start_scheduler(*VOLUME_FLAGS, "-cluster-size=1", token_flag(tmp_path))
+        scheduler.wait_for_rebuild_advice()
+        scheduler.ctl("rebuild", "-wait")
         assert wait_until_healthy(scheduler)["members"][0]["id"] == before["members"][0]["id"]
 
         scheduler.kill()
@@ -228,7 +231,7 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             mesos(tmp_path, agents=1, agent=agent) as apache_mesos,
             stand_on_master(tmp_path, apache_mesos.master.address) as stand,
         ):
-            flags = (*VOLUME_FLAGS, f"-volume-type={kind}", "-cluster-size=1")
+            flags = (*VOLUME_FLAGS, f"-volume-type={kind}", "-cluster-size=1", token_flag(tmp_path))
             scheduler = stand.start_scheduler(*flags)
             wait_until_healthy(scheduler)
             assert list(folder.rglob("data/etcd-1/member"))
@@ -239,7 +242,7 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             )
             wait_until_healthy(scheduler)
             scheduler.kill()
-            assert stand.start_scheduler(*flags, "-uninstall=mycluster").wait_for_exit() == 0
+            stand.start_scheduler(*flags).uninstall_and_forget()
             assert members_disk(apache_mesos) == {}
             assert not list(folder.rglob("member"))
 
@@ -248,7 +251,7 @@ def test_a_volume_on_a_path_or_mount_disk_is_used_and_released(
             scheduler = stand.start_scheduler(*flags)
             wait_until_healthy(scheduler)
             scheduler.kill()
-            assert stand.start_scheduler(*flags, "-uninstall=mycluster").wait_for_exit() == 0
+            stand.start_scheduler(*flags).uninstall_and_forget()
             assert (folder / "orders.db").read_text() == "paid"
             # Destroying a MOUNT volume would empty the whole disk, so that volume stays reserved.
             assert bool(members_disk(apache_mesos)) == (kind == "mount")

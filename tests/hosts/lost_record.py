@@ -7,14 +7,11 @@ from tests.hosts.procedure import follow
 
 
 def lose_record(bed: Bed) -> None:
-    commands = f"addauth digest {_login(bed)}\ndeleteall /etcd-mesos-shop\n"
+    login = bed["node1"].path(f"{FOLDER}/zk-authentication").read_text().strip()
+    commands = f"addauth digest {login}\ndeleteall /etcd-mesos-shop\n"
     infrastructure.wait_for_zookeeper(bed).run("zkCli.sh", stdin=commands)
 
 
 def rebuild_record(bed: Bed) -> None:
     infrastructure.wait_for_zookeeper(bed)
-    follow(bed, "guide/runbooks.md#the-record-is-lost", {"etcd-mesos:PASSWORD": _login(bed)})
-
-
-def _login(bed: Bed) -> str:
-    return bed["node1"].path(f"{FOLDER}/zk-authentication").read_text().strip()
+    follow(bed, "guide/runbooks.md#the-record-is-lost")

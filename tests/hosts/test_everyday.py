@@ -54,7 +54,7 @@ def test_backups_move_to_a_new_bucket_and_back(cluster, bed):
 
     assert "/orders/old" in follow(bed, "guide/backups.md#move-to-a-new-bucket", moment)
     assert json.loads(cluster.ctl("backup list -o=json"))["target"] == "s3://archive/etcd"
-    assert not cluster.finding("backup") + cluster.finding("protection")
+    assert not cluster.finding("backup") + cluster.finding("backup_target")
 
     back = {"s3://archive": "s3://backups", "s3://backups": "s3://archive", "-1h": "end"}
     follow(bed, "guide/backups.md#move-to-a-new-bucket", back)

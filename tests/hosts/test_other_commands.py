@@ -15,7 +15,7 @@ SECTIONS = (
     "guide/runbooks.md#etcdschedulercrashlooping",
     "guide/runbooks.md#etcdchangelogbehind",
     "guide/runbooks.md#etcdbackupdoesnotrestore",
-    "guide/runbooks.md#etcdprotectionweakened",
+    "guide/runbooks.md#etcdbackuptargetchanged",
     "guide/runbooks.md#etcdnostandby",
     "guide/runbooks.md#etcdbackupsfail",
     "guide/runbooks.md#etcdrestored",

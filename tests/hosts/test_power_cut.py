@@ -9,6 +9,7 @@ from tests.hosts.shell import wait_for
 def test_the_runbook_rebuilds_the_record_after_a_power_cut(cluster, bed):
     follow(bed, "guide/operating.md#change-settings")
     settings = cluster.ctl("config export")
+    wait_for(lambda: "for new settings" in cluster.ctl("backup list"), "a backup has the settings")
     cluster_id = cluster.status()["cluster_id"]
     nodes = bed.with_role(Role.SCHEDULER)
 
@@ -17,7 +18,7 @@ def test_the_runbook_rebuilds_the_record_after_a_power_cut(cluster, bed):
     lost_record.lose_record(bed)
     infrastructure.wait_for_mesos(bed)
     bed.power_on(nodes)
-    wait_for(lambda: "-rebuild-record" in cluster.status()["why"], "the status asks for a rebuild")
+    wait_for(lambda: "ctl rebuild" in cluster.status()["why"], "the status asks for a rebuild")
     assert cluster.status()["members"] == []
 
     lost_record.rebuild_record(bed)
