@@ -119,7 +119,7 @@ def closure_history(before: Model, after: Model, now: float) -> Iterator[History
     closure = after.record.closure
     # A standby only reads the record, and a record that was just loaded has no news.
     is_active_scheduler = before.may_change_record and after.may_change_record
-    if old_closure == closure or not is_active_scheduler:
+    if old_closure == closure or not is_active_scheduler or after.record.uninstalling:
         return
     if closure is None:
         # Either `close` was refused, or `reopen` has finished.
