@@ -54,18 +54,14 @@ def record_and_siblings(client: Any) -> dict[str, bytes]:
 
 def assert_dry_run_lists(scheduler: SchedulerProcess, members: Iterable[str]) -> None:
     output = scheduler.ctl("rebuild", "-dry-run")
-    print(output)
     assert set(re.findall(r"(etcd-\d+) on ", output)) >= set(members)
 
 
 def assert_rebuilds(scheduler: SchedulerProcess) -> None:
     """Run `rebuild -wait`, which must report its result, and leave the order in the history."""
-    orders = scheduler.ctl("events").count("rebuild: ")
-    result = execute(CTL, *scheduler.access, "rebuild", "-wait")
-    print(result.stderr, result.stdout, scheduler.ctl("events"), sep="\n")
-    assert result.returncode == 0
-    assert "rebuilt the record" in result.stdout
-    assert scheduler.ctl("events").count("rebuild: ") > orders
+    orders = scheduler.ctl("events").count("requested rebuild: ")
+    assert "rebuilt the record" in scheduler.ctl("rebuild", "-wait").splitlines()[-1]
+    assert scheduler.ctl("events").count("requested rebuild: ") > orders
     wait_until_healthy(scheduler)
 
 
@@ -169,10 +165,7 @@ def test_a_rebuild_takes_the_settings_from_a_backup_and_replaces_a_removed_frame
         ).close()
         until(lambda: "framework_removed" in cluster.scheduler.reasons(), "the removal is seen")
         assert "a new framework is registered" in cluster.ctl("rebuild", "-dry-run")
-        print(cluster.ctl("rebuild", "-dry-run"))
-        result = execute(CTL, *cluster.scheduler.access, "rebuild", "-wait")
-        print(result.stderr, result.stdout, cluster.ctl("events"))
-        assert result.returncode == 0
+        cluster.ctl("rebuild", "-wait")
         assert cluster.stand.framework_ids() == [cluster.stats()["framework_id"]] != [removed]
         assert cluster.value("order") == "paid"
         assert cluster.wait_until_healthy()["cluster_id"] == cluster_id

@@ -27,10 +27,10 @@ def test_an_uninstall_stores_every_acknowledged_write(tmp_path: Path, log_interv
         with cluster.writing() as writer:
             writer.wait_for(10)
             assert "writes are stopped" in cluster.ctl("uninstall", "mycluster", "-dry-run")
-            result = execute(CTL, *cluster.scheduler.access, "uninstall", "mycluster", "-wait")
-            print(result.stderr, result.stdout, cluster.ctl("events"))
-            assert result.returncode == 0
-            assert "cluster mycluster is uninstalled" in result.stdout
+            output = cluster.ctl("uninstall", "mycluster", "-wait")
+        assert "backing up the last ones" in output
+        assert "cluster mycluster is uninstalled" in output
+        assert "reopened" not in cluster.ctl("events")
         assert cluster.stand.framework_ids() == []
     moment = () if log_interval == "0" else ("-at=end",)
     fetch = ("backup", "fetch", target, "-cluster-name=mycluster", f"-to={tmp_path}/last.db")
