@@ -14,7 +14,7 @@ from etcdmesos.local_mesos.apache.containerizer import ROOT
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, file_server
 from tests.end_to_end.clusters import RealCluster
 from tests.end_to_end.commands import run
-from tests.end_to_end.credentials import Certificates
+from tests.end_to_end.credentials import Certificates, token_flag
 from tests.end_to_end.power_cuts import PERSISTENT_REGISTRY, cut_power
 from tests.end_to_end.schedulers import stand_on_master, wait_until_healthy
 from tests.end_to_end.stand import BIN, until
@@ -128,7 +128,9 @@ def test_status_names_the_sandboxes_that_hold_inaccessible_member_data(
         before = wait_until_healthy(stand.start_scheduler())
         cut_power(mesos, stand)
         mesos.master.start()
-        scheduler = stand.start_scheduler("-reseed-timeout=5")
+        scheduler = stand.start_scheduler(token_flag(tmp_path))
+        scheduler.wait_until_active()
+        scheduler.ctl("config", "set", "reseed-timeout=5")
         for agent in mesos.agents:
             agent.start()
 
@@ -143,8 +145,9 @@ def test_status_names_the_sandboxes_that_hold_inaccessible_member_data(
             (sandbox,) = {path.parents[2].resolve() for path in data}
             assert f"{name} on {member['hostname']} in {sandbox}" in why
 
+        scheduler.ctl("config", "unset", "reseed-timeout")  # members need more than 5 s
         scheduler.kill()
-        scheduler = stand.start_scheduler()  # the default timeout gives members more than 5 s
+        scheduler = stand.start_scheduler()
         for agent in mesos.agents:
             agent.kill()
             del agent.flags["executor_environment_variables"]
