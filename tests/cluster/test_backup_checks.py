@@ -375,6 +375,18 @@ def test_turning_off_auto_reseed_triggers_one_backup_that_records_the_setting(si
     assert (site.stats["count"], site.stats["under_way"], site.warnings) == (2, None, [])
 
 
+def test_a_setting_that_changes_during_a_backup_gets_the_next_one_within_seconds(site):
+    site.start_with_backup()
+    site.play("backup-now\nlisted\ntick 2\nbackup opened\nbackup sent")
+    site.play("config set auto_reseed=false\nlisted")
+    site.run_checks(2)
+    site.play("backup counted\nlisted")
+    site.run_checks(5)
+    assert site.stats["under_way"]
+    site.play("backed-up")
+    assert site.repository.catalogue().backups[0].settings["config"]["auto_reseed"] is False
+
+
 @both_listings
 def test_the_error_for_a_missing_backup_says_the_storage_may_be_unmounted(site):
     """The target is empty, although the backup `name` is expected there.

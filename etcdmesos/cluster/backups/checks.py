@@ -8,7 +8,7 @@ from typing import Any
 
 from attrs import evolve
 
-from etcdmesos.backups.manifest import Catalogue, is_newer, origin_of
+from etcdmesos.backups.manifest import Catalogue, Manifest, is_newer, origin_of
 from etcdmesos.backups.purpose import AFTER_FAILED_CHECK, FOR_SETTINGS
 from etcdmesos.backups.restorable import Fault, has_lost_segments, round_robin
 from etcdmesos.backups.source import BROKEN_BACKUP_REASON
@@ -222,8 +222,10 @@ def _report_fault(context: Context, fault: Fault) -> Context:
     return context if repairs_exhausted else ask_for_backup(context, AFTER_FAILED_CHECK)
 
 
-def recheck_after_new_backup(context: Context) -> Context:
+def recheck_after_new_backup(context: Context, backup: Manifest) -> Context:
     """If the previous backup had a fault, clear it, and check that backup and the new one now."""
+    if backup.settings != settings_to_save(context.model.record):  # they have changed meanwhile
+        context = _update_checks(context, due_at=context.now)
     checks = context.model.checks
     if not checks.fault:
         return context

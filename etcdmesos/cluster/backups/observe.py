@@ -145,7 +145,7 @@ def _complete_and_schedule_next(context: Context, manifest: Manifest) -> Context
         due_at = context.now  # the reseeded cluster has no backup of its own yet
     else:
         # If the previous backup failed its integrity check, check both it and the new one now.
-        context = recheck_after_new_backup(context)
+        context = recheck_after_new_backup(context, manifest)
     return context.update(backups=evolve(completed, due_at=due_at))
 
 
