@@ -9,7 +9,9 @@ from tests.hosts.shell import wait_for
 def test_the_runbook_rebuilds_the_record_after_a_power_cut(cluster, bed):
     follow(bed, "guide/operating.md#change-settings")
     settings = cluster.ctl("config export")
-    wait_for(lambda: "for new settings" in cluster.ctl("backup list"), "a backup has the settings")
+    # A backup gets the settings a few seconds after each change.
+    wait_for(lambda: "for new settings" in cluster.ctl("backup list"), "a backup has settings")
+    cluster.ctl("backup now -wait")
     cluster_id = cluster.status()["cluster_id"]
     nodes = bed.with_role(Role.SCHEDULER)
 
