@@ -144,7 +144,8 @@ def test_an_applied_option_survives_a_failover_and_a_replacement(tmp_path: Path)
 
         new.write_text("cluster-size: 3\netcd-option: [no-such-option=1]\n")
         assert f"{new}:2: -etcd-option" in first.ctl("config", "apply", str(new), status=2)
-        new.write_text("etcd-option: [max-request-bytes=5000000]\nfailover-timeout-seconds: 2d\n")
+        option = "etcd-option: [max-request-bytes=5000000]"
+        new.write_text(f"cluster-size: 1\n{option}\nfailover-timeout-seconds: 2d\n")
         assert "auto-defrag true -> false" in first.ctl("config", "apply", str(new))
 
         def failover_timeout() -> float:
