@@ -102,7 +102,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
 
         # No drill has tested the bad backup, but the restore fails without stopping the cluster.
         cluster_id = cluster.stats()["cluster_id"]
-        error = cluster.ctl("restore", "-over-living", "-wait", status=1)
+        error = cluster.ctl("restore", "-over-living", "-without-leased=false", "-wait", status=1)
         assert f"{bad} does not restore: " in error
         assert cluster.stats()["cluster_id"] == cluster_id
         assert " is held" not in cluster.ctl("events")
@@ -130,7 +130,7 @@ def test_a_backup_that_does_not_restore_is_marked_and_skipped(tmp_path):
         until(has_drilled_later_backup, "the next backup's drill")
         assert "failed its restore drill" in cluster.ctl("restore", "-prefix=key-", status=1)
 
-        output = cluster.ctl("restore", "-over-living", "-older", "-wait")
+        output = cluster.ctl("restore", "-over-living", "-without-leased=false", "-older", "-wait")
         assert f"restored from {good}" in output
         assert f"{bad} failed its restore drill because it does not restore" in output
         assert keys(cluster.wait_until_healthy()["members"][0]["clientURL"], "key-") == WRITTEN_KEYS
