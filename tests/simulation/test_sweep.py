@@ -47,16 +47,16 @@ def test_a_scheduler_state_rollback_during_a_reseed_loses_no_writes(
 
 
 def test_reverting_scheduler_state_during_a_restore_launches_no_second_cluster() -> None:
-    """The record is rolled back at the restore's 34th save, when its new member joins.
+    """The record is rolled back at the restore's 13th save, when its new member joins.
 
     A second cluster would be a violation.
     """
-    assert sweep.run(sweep.parse("restore/34/RecordRolledBack/short")).violation == ""
+    assert sweep.run(sweep.parse("restore/13/RecordRolledBack/short")).violation == ""
 
 
 def test_losing_a_disk_during_a_restore_breaks_no_invariant() -> None:
-    """A disk is lost at the restore's 36th save of the record, when it starts to seed."""
-    assert sweep.run(sweep.parse("restore/36/DiskLost/short")).violation == ""
+    """A disk is lost at the restore's 14th save of the record, when it starts to seed."""
+    assert sweep.run(sweep.parse("restore/14/DiskLost/short")).violation == ""
 
 
 def test_a_reseeded_cluster_is_backed_up_after_scheduler_state_is_rebuilt() -> None:

@@ -159,7 +159,10 @@ OPERATIONS: Mapping[str, Operation] = {
         BACKED_UP, lambda world: lose_data(world, 2), _has_second_voter, repeats=True
     ),
     "restore": Operation(
-        ON_VOLUMES, lambda world: lose_data(world, 3), _has_second_voter, repeats=True
+        evolve(ON_VOLUMES, agents=6),
+        lambda world: lose_data(world, 3),
+        _has_second_voter,
+        repeats=True,
     ),
     "restore-over-living": Operation(
         BACKED_UP, restore_over_running_cluster, _has_second_voter, repeats=True

@@ -6,6 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS
 from etcdmesos.cluster.membership.restartable import next_restart
+from etcdmesos.cluster.queries.configured import configured_settings
 from etcdmesos.cluster.queries.former_settings import UNDONE
 from etcdmesos.cluster.state.commands import Decline, Launch, Revive
 from etcdmesos.cluster.state.events import InverseOfferRescinded
@@ -266,12 +267,12 @@ def restarts_with_untested_options() -> Cores:
 
 def _launch_with_flag_settings(when: Callable[[Rollout], bool] | None) -> Cores:
     """Return buggy controllers that launch members with the command line's settings, instead of
-    those in effect: always, or while `when(rollout)` is true."""
+    those in effect.  With `when`, they use the record's while `when(rollout)` is true."""
 
     def wrap_action(name: str) -> Action:
         def plan(context: Context) -> Context:
             real_settings = context.model.settings
-            flags = context.model.flag_settings
+            flags = configured_settings(context.model) if when else context.model.flag_settings
             rollout = context.model.record.rollout
             if flags is None or (when and not (rollout and when(rollout))):
                 return ACTIONS[name](context)
