@@ -6,7 +6,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.controller import ACTIONS, CONDITIONS
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.commands import Kill, Launch, Subscribe
+from etcdmesos.cluster.state.commands import Kill, Launch, Subscribe, Teardown
 from etcdmesos.cluster.state.model import Context, Model, StoreLink
 from etcdmesos.cluster.state.record import Member, Record
 from etcdmesos.mesos.master_state import ListedFramework, MasterState
@@ -14,7 +14,7 @@ from etcdmesos.mesos.tasks import Task
 from etcdmesos.protocol.member_spec import MemberSpec
 from etcdmesos.simulation.options import Cores
 from etcdmesos.statemachine.definition import RECONCILE, Definition
-from etcdmesos.statemachine.step import DeleteRecord, Event, Exit, LoadRecord, Step
+from etcdmesos.statemachine.step import Event, Exit, LoadRecord, Step
 from tests.simulation.planted.registry import (
     ClusterStep,
     change_commands,
@@ -264,12 +264,11 @@ def writes_before_it_has_read() -> Cores:
 
 @planted("nothing_is_asked_at_the_end")
 def ends_before_it_is_done() -> Cores:
-    """Plant a bug: the scheduler requests the record's deletion, and exits instead of awaiting
-    it."""
+    """Plant a bug: the scheduler requests the teardown, and exits instead of awaiting it."""
 
     def exit_early(result: Step[Model, Record]) -> Step[Model, Record]:
-        deletes = any(isinstance(command, DeleteRecord) for command in result.commands)
-        return evolve(result, commands=(*result.commands, Exit(status=0))) if deletes else result
+        ends = any(isinstance(command, Teardown) for command in result.commands)
+        return evolve(result, commands=(*result.commands, Exit(status=0))) if ends else result
 
     return with_step_filter(exit_early)
 
