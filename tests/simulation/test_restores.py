@@ -16,7 +16,7 @@ from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.simulated.backups.storage import BACKUP_ENDPOINT
 from etcdmesos.simulation.sweep.operations import lose_data
 from etcdmesos.simulation.world import World
-from tests.simulation.scenarios.quorum_risks import healthy_cluster, phase, run_until, saved_record
+from tests.simulation.scenarios.quorum_risks import healthy_cluster, run_until, saved_record
 
 DEADLINE = 120.0
 FETCHING_STAGE = 2
@@ -155,7 +155,7 @@ def test_losing_scheduler_state_does_not_repeat_the_initial_restore() -> None:
     world.storage.refusing = True
     world.records.restore(None)  # deletes the record
     world.restart_schedulers()
-    run_until(world, lambda: phase(world) == "restoring")
+    run_until(world, lambda: Code.ORIGIN_FLAG_MAY_BE_OLD in world.operator.reason_codes())
     world.storage.refusing = False
     world.run(100.0)
     assert saved_record(world).unended_backups  # the backups that block the start
