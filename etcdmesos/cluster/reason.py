@@ -606,8 +606,8 @@ class Code(enum.Enum):
     ETCD_MIX_UNCONFIRMED = (
         "no member can be launched: authentication is enabled, and 3.4 members would store new "
         "passwords as empty once etcd {given} (-etcd-bin) joins; start the scheduler with etcd "
-        "3.4, or run etcd-mesos-ctl config set allow-mixed-versions=true and set no passwords "
-        "until all members run 3.5"
+        "3.4, or confirm with -allow-mixed-versions (in a running cluster: etcd-mesos-ctl "
+        "config set allow-mixed-versions=true) and set no passwords until all members run 3.5"
     )
     OLD_TOKENS_HANG = (
         "clients that logged in before the reseed or restore at {at} may hang, because etcd does "
