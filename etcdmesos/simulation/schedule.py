@@ -239,8 +239,10 @@ def uninstall(world: World) -> None:
         record = world.ledger.saved_record
         if record is not None and record.uninstalled_by is not None:
             break
-        if record is not None and record.closure and record.closure.then_uninstall:
-            takes_backup = world.clock.now < began_at + LAST_BACKUP_SECONDS
+        if record is not None and not record.uninstalling:
+            closure = record.closure  # an earlier fault may still reopen the cluster
+            is_closing = closure is not None and closure.then_uninstall and not closure.reopening
+            takes_backup = is_closing and world.clock.now < began_at + LAST_BACKUP_SECONDS
         if not (takes_backup or (record is not None and record.uninstalling)):
             # The second request follows the advice of a refusal, or of a backup that is stuck.
             name, is_first = world.settings.cluster_name, world.clock.now == began_at

@@ -182,6 +182,13 @@ def test_a_volume_that_master_and_record_have_both_forgotten_is_found_on_its_age
     assert "etcd-1" in [volume.member for volume in stage.stored.former_volumes]
 
 
+def test_the_result_of_an_operation_that_the_record_has_lost_makes_it_check_the_agent():
+    stage = reserving_on_d()
+    forget_operations(stage)
+    stage.play("registers d\napplies d\ntick 1")
+    assert [operation.forgotten for operation in stage.stored.operations] == [True]
+
+
 def test_hidden_reservations_are_no_sign_of_a_wrong_list():
     stage = reserving_on_d("hidden")
     stage.play("applies d")

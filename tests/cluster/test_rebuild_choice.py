@@ -100,6 +100,16 @@ def test_a_quorum_is_chosen_beside_its_backups_although_no_copy_can_be_read():
     assert chosen_cluster(stage) == "c1"
 
 
+@pytest.mark.parametrize(("revision", "members"), [(5, 2), (6, 3)])
+def test_a_removed_members_list_counts_only_if_its_data_is_newer(revision, members):
+    stage = rebuilding(NO_QUORUM)
+    stage.play(f"copy etcd-3 {ALL} revision={revision}")
+    for name in ("etcd-1", "etcd-2"):
+        stage.play(f"copy {name} members=etcd-1,etcd-2 revision=5")
+    stage.play("tick 30")
+    assert len(stage.stored.members) == members
+
+
 def test_a_seed_with_a_second_member_is_never_taken_for_abandoned():
     """The old cluster has dropped the seed's member and has newer writes, but clients have left."""
     stage = rebuilding(NO_QUORUM)

@@ -2,13 +2,14 @@
 
 import pytest
 
-from etcdmesos.cluster.state.events import AcknowledgeAsked
+from etcdmesos.cluster.state.events import AcknowledgeAsked, ResizeAsked
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.cluster.status.history import history_of
 from etcdmesos.cluster.status.why import why
 from etcdmesos.simulation.facts import Stepped, WriteAcknowledged
 from etcdmesos.simulation.faults.machines import EverybodyEnds
 from etcdmesos.simulation.faults.records import RecordLost, RecordLostInPowerCut
+from etcdmesos.simulation.faults.recoveries import TargetOutOfReach
 from etcdmesos.simulation.options import Options
 from etcdmesos.simulation.schedule import settle
 from etcdmesos.simulation.world import World
@@ -171,3 +172,38 @@ def test_a_record_that_lacks_only_a_change_of_settings_is_outdated_too():
     run_until(world, lambda: "does not list the settings of" in why_now(world))
     rebuild_record(world)
     assert saved_record(world).config.backup_keep == "30d"
+
+
+def edit_settings(world):
+    world.operator.set_config(member_timeout=70.0)
+    world.operator.send(ResizeAsked, size=4)
+    world.run(1.0)
+
+
+def cluster_that_lost_its_long_retention():
+    world = running_cluster(backup_interval=3600.0)
+    apply_settings(world, backup_keep="30d")
+    world.run(40.0)
+    world.records.restore(None)
+    return world
+
+
+def test_an_edit_before_the_rebuild_does_not_make_the_files_retention_final():
+    world = cluster_that_lost_its_long_retention()
+    world.run(20.0)
+    edit_settings(world)
+    assert world.scheduler.model.record.config is None
+    rebuild_record(world)
+    assert saved_record(world).config.backup_keep == "30d"
+
+
+def test_single_settings_change_only_once_the_backups_have_given_the_others():
+    world = cluster_that_lost_its_long_retention()
+    world.inject(TargetOutOfReach(pick=0, seconds=50.0))
+    assert "no backup had" in rebuild_record(world)
+    edit_settings(world)
+    assert saved_record(world).settings_changes == 0
+    run_until(world, lambda: saved_record(world).config.backup_keep == "30d")
+    edit_settings(world)
+    record = saved_record(world)
+    assert (record.config.member_timeout, record.target_size) == (70.0, 4)

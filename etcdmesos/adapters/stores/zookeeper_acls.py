@@ -121,7 +121,8 @@ def release_znodes(session: ZooKeeperSession, folder: str) -> None:
     if any(e.id.scheme == "world" and e.perms & Permissions.CREATE for acl in parents for e in acl):
         for znode in _znodes(session, folder):
             with suppress(NoNodeError, NoAuthError):
-                ask(partial(KazooClient.set_acls_async, path=znode, acls=OPEN_ACL_UNSAFE))
+                if ask(partial(KazooClient.get_acls_async, path=znode))[0] != OPEN_ACL_UNSAFE:
+                    ask(partial(KazooClient.set_acls_async, path=znode, acls=OPEN_ACL_UNSAFE))
 
 
 def _znodes(session: ZooKeeperSession, folder: str) -> list[str]:

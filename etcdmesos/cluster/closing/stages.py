@@ -137,6 +137,20 @@ def writes_may_continue(model: Model, now: float) -> bool:
     )
 
 
+def has_stored_last_writes(model: Model, now: float) -> bool:
+    """Return whether the cluster rejects writes, and the backup target has all earlier ones."""
+    closure, view = model.record.closure, model.backups
+    if closure is None or not closure.closed_revision or writes_may_continue(model, now):
+        return False
+    if closure.stage is ClosureStage.CLOSED or model.settings.change_log_interval:
+        return closure.stage is ClosureStage.CLOSED
+    if model.phase != "closed" or view.last is None or view.last.survivor:
+        return False
+    # An earlier backup of that revision may lack changes of users, which raise no revision.
+    is_fresh = view.last_started_at is not None and view.last_started_at > model.phase_since
+    return is_fresh and view.last.revision >= closure.revision
+
+
 def users_check_pending(model: Model, now: float) -> bool:
     """Return whether etcd's users have yet to be read in a cluster that is read-only for a move.
 

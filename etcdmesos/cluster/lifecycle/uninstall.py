@@ -9,14 +9,12 @@ from attrs import evolve
 from etcdmesos.backups.purpose import BEFORE_UNINSTALL
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
-from etcdmesos.cluster.closing.stages import writes_may_continue
+from etcdmesos.cluster.closing.stages import has_stored_last_writes, writes_may_continue
 from etcdmesos.cluster.health.probes import plan_probes
 from etcdmesos.cluster.queries.agents import all_settled_at
-from etcdmesos.cluster.queries.copies import current_backups
 from etcdmesos.cluster.queries.members import lost_tasks
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DropLeftover, StopTask
-from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.commands import Teardown
 from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
@@ -32,15 +30,11 @@ def plan_last_backup(context: Context) -> Context:
     model, closure = context.model, context.model.record.closure
     if not (closure and closure.then_uninstall and closure.closed_revision):
         return context
-    if model.settings.change_log_interval:
-        is_stored = closure.stage is ClosureStage.CLOSED
-    else:
-        own = (backup for backup in current_backups(model) if not backup.survivor)
-        is_stored = any(backup.revision >= closure.revision for backup in own)
-        context = context if is_stored else ask_for_backup(context, BEFORE_UNINSTALL)
-    if not is_stored or writes_may_continue(model, context.now):
+    if has_stored_last_writes(model, context.now):
+        return context.update_record(uninstalling=True).wake_by(context.now + NEXT_STEP_DELAY)
+    if model.settings.change_log_interval or writes_may_continue(model, context.now):
         return context
-    return context.update_record(uninstalling=True).wake_by(context.now + NEXT_STEP_DELAY)
+    return ask_for_backup(context, BEFORE_UNINSTALL)
 
 
 def plan_uninstall(context: Context) -> Context:

@@ -82,7 +82,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
     earlier_compaction = (
         inventory.auto_compaction if inventory.etcd_tasks else former.auto_compaction
     )
-    lacks_settings = former.config is None or former.settings_unknown_before
+    lacks_settings = former.settings_unknown_before or not is_half_rebuilt(former)
     return Record(
         cluster_name=settings.cluster_name,
         framework_name=settings.framework_name,

@@ -102,7 +102,6 @@ def begin_rebuild(context: Context) -> Context:
             operations=record.operations,
             auto_compaction=record.auto_compaction,
             config=record.config,
-            settings_unknown_before=1,  # a backup may have newer settings than this record
             backup_target=record.backup_target,
         )
     # What was read from the master and from etcd may be outdated too.  The master is read again a

@@ -7,6 +7,9 @@ from attrs import evolve, frozen
 
 from etcdmesos.backups.manifest import Manifest, origin_in
 from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.known_backups import describe_missing_backup
+from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
+from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS, MAX_CLUSTER_SIZE, ClusterConfig
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.record import Record
@@ -15,6 +18,10 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.options import compaction_retention
 
 _converter = cattrs.Converter(omit_if_default=True, unstruct_collection_overrides={tuple: list})
+_SETTINGS_UNREAD = refusal(
+    "the cluster's settings have yet to be taken from its backups: follow etcd-mesos-ctl status, "
+    "or replace all of them with config apply or config reset"
+)
 
 
 @frozen(kw_only=True)
@@ -73,8 +80,8 @@ def backup_with_settings(model: Model) -> Manifest | None:
     record, catalogue = model.record, model.backups.catalogue
     if record.awaits_rebuild and not record.leftovers:
         return None  # the rebuild has yet to find out whose backups count
-    if before := record.settings_unknown_before:
-        return next((backup for backup in backups(model) if backup.generation < before), None)
+    if record.settings_unknown_before:
+        return _earlier_backup(model)
     source = record.restore.source if record.restore else None
     if record.config or catalogue is None or source is None or source.path or source.folder:
         return None
@@ -83,3 +90,26 @@ def backup_with_settings(model: Model) -> Manifest | None:
     )
     origin = origin_in(source.name)
     return next((backup for backup in namesakes if origin in ("", origin_in(backup.name))), None)
+
+
+def unread_settings_blocker(model: Model) -> Reason | None:
+    """Refuse to change single settings while a backup may have others than the record.
+
+    The change would make all of the record's values final, and these may be an old file's.
+    """
+    record = model.record
+    if record.awaits_rebuild and not record.leftovers:
+        may_have_others = record.backup_target is not None
+    elif record.settings_unknown_before:
+        is_unread = model.backups.catalogue is None or describe_missing_backup(model)
+        may_have_others = bool(record.backup_target and (is_unread or _earlier_backup(model)))
+    else:
+        may_be_lost = record.config is None and new_cluster_blocker(model)
+        may_have_others = bool(record.backup_target and may_be_lost)
+    return _SETTINGS_UNREAD if may_have_others else None
+
+
+def _earlier_backup(model: Model) -> Manifest | None:
+    """Return the newest backup from before the record was rebuilt."""
+    before = model.record.settings_unknown_before
+    return next((backup for backup in backups(model) if backup.generation < before), None)

@@ -164,9 +164,8 @@ def reopen_blocker(model: Model, *, force: bool) -> Reason | None:
 
     Reopening removes the "closed" mark from the change log, so it needs that log or `force`.
     """
-    if force or model.settings.change_log_interval or not is_closed_to_writes(model):
-        return None
-    if _has_no_mark(model):
+    can_unmark = model.settings.change_log_interval or _has_no_mark(model)
+    if force or can_unmark or not is_closed_to_writes(model):
         return None
     return refusal(
         f"the closed mark cannot be removed, because {NO_CHANGE_LOG_MESSAGE}, "
@@ -208,6 +207,8 @@ def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:
         return refused_dry_run(blocker)
     if model.record.closure is None:
         return refused_dry_run(refusal("the cluster is not closed"))
+    if _has_no_mark(model):
+        return {"refused": "", "lines": ["the uninstall is cancelled, and clients can write"]}
     # The closed mark tells a restore that the change log has every write of the cluster.
     mark = f"may stay: {STALE_MARK_WARNING}" if force else "is removed"
     lines = [

@@ -15,6 +15,7 @@ from etcdmesos.cluster.queries.configured import own_settings
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.members import share_an_agent
 from etcdmesos.cluster.queries.quota import quota_blocker
+from etcdmesos.cluster.queries.saved_settings import unread_settings_blocker
 from etcdmesos.cluster.queries.setting_values import settings_version
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.replies import (
@@ -98,6 +99,9 @@ def handle_config(context: Context) -> Context:
 def _blocker(before: Model, after: Model, request: ConfigAsked, now: float) -> Reason | None:
     """Return why the cluster cannot change to the settings of the model `after`, or None."""
     if blocker := request_blocker(before):
+        return blocker
+    is_edit = isinstance(request, SetConfigAsked | UnsetConfigAsked)
+    if is_edit and (blocker := unread_settings_blocker(before)):
         return blocker
     if request.version not in ("", settings_version(before)):
         return _CHANGED_MEANWHILE

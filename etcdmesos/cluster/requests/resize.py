@@ -8,6 +8,7 @@ from etcdmesos.cluster.configuration import (
     stored_config,
     with_set_by_command,
 )
+from etcdmesos.cluster.queries.saved_settings import unread_settings_blocker
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, has_settled
@@ -32,7 +33,7 @@ def handle_resize(context: Context) -> Context:
     """Save the new target size.  The planners then add or remove members."""
     model = context.model
     size = event_of(context, e.ResizeAsked).size
-    if blocker := request_blocker(model) or resize_blocker(size):
+    if blocker := request_blocker(model) or resize_blocker(size) or unread_settings_blocker(model):
         return reply_refused(context, blocker)
     record = after_applying(model, evolve(stored_config(model), cluster_size=size)).record
     commanded = set_by_command(record) | {"cluster-size"}

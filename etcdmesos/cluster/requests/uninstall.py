@@ -8,6 +8,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.cluster.closing.decisions import CLOSURE, CloseAccepted
+from etcdmesos.cluster.closing.stages import has_stored_last_writes
 from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.observe.mesos import replace_removed_framework
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
@@ -26,7 +27,6 @@ from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import BeginClosing
 from etcdmesos.cluster.safety.operations import is_closed_to_writes
 from etcdmesos.cluster.state import events as e
-from etcdmesos.cluster.state.closure import ClosureStage
 from etcdmesos.cluster.state.model import Context, Model, OperatorTask
 from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.why import reasons
@@ -45,12 +45,11 @@ def _cluster_name_blocker(model: Model, name: str) -> Reason | None:
     return None
 
 
-def _needs_last_backup(model: Model, request: e.UninstallAsked) -> bool:
+def _needs_last_backup(model: Model, request: e.UninstallAsked, now: float) -> bool:
     """Return whether the members may have writes that the cluster's backups lack."""
     record = model.record
     has_backups = model.settings.backups is not None or record.backup_target is not None
-    is_stored = record.closure is not None and record.closure.stage is ClosureStage.CLOSED
-    is_exempt = request.without_backup or record.uninstalling or is_stored
+    is_exempt = request.without_backup or record.uninstalling or has_stored_last_writes(model, now)
     return has_backups and bool(record.served or record.leftovers) and not is_exempt
 
 
@@ -78,7 +77,7 @@ def _record_to_uninstall(model: Model, request: e.UninstallAsked, now: float) ->
     blocker = _cluster_name_blocker(model, request.cluster) or request_blocker(model)
     if blocker := blocker or uninstall_blocker(model.record):
         return blocker
-    if _needs_last_backup(model, request):
+    if _needs_last_backup(model, request, now):
         return _last_backup_blocker(model, now) or record
     waiting = new_cluster_blocker(model)
     if not (state and waiting and waiting.code is Code.EARLIER_CLUSTER_HAS_VOLUMES):
@@ -95,7 +94,7 @@ def dry_run_of_uninstall(model: Model, now: float, request: e.UninstallAsked) ->
     record = _record_to_uninstall(model, request, now)
     if isinstance(record, Reason):
         return refused_dry_run(record)
-    lines = [_LAST_BACKUP] if _needs_last_backup(model, request) else []
+    lines = [_LAST_BACKUP] if _needs_last_backup(model, request, now) else []
     name = request.cluster
     lines.append(f"cluster {name} would be removed from Mesos, with all its tasks and reservations")
     return {"refused": "", "lines": [*lines, *describe_volumes(record)]}
@@ -108,7 +107,7 @@ def handle_uninstall(context: Context) -> Context:
     if isinstance(record, Reason):
         return reply_refused(context, record)
     answer = f"uninstalling cluster {request.cluster}: removing its tasks, volumes and framework"
-    if _needs_last_backup(model, request):
+    if _needs_last_backup(model, request, context.now):
         context = decide(CLOSURE, context, CloseAccepted())
         closure = context.model.record.closure
         assert closure is not None

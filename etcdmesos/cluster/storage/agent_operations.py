@@ -113,6 +113,9 @@ def handle_operation_updated(context: Context) -> Context:
         return context
     operations = context.model.record.operations
     if status.state == APPLIED:
+        if status.agent_id not in {operation.agent_id for operation in operations}:
+            # The operation was lost with a record, and the master may have forgotten it too.
+            context = context.ask(_read(context.model, (status.agent_id,)))
         operations = tuple(evolve(o, applied=True) if o.id == status.id else o for o in operations)
     context = _save(context, (o for o in operations if not o.is_undone_by(status)))
     return context.emit(c.AcknowledgeOperation(status=status)) if status.uuid else context
