@@ -180,8 +180,13 @@ def _drop_state_after_long_wait(context: Context) -> Context:
     read_rarely = model.mesos.read_state_wait > model.settings.reconcile_most
     if not (read_rarely and is_new(model.record)) or _new_cluster_waits(model):
         return context
-    mesos = evolve(model.mesos, master_state=None, read_state_at=context.now, read_state_wait=0.0)
-    return context.update(mesos=mesos)
+    return drop_master_state(context)
+
+
+def drop_master_state(context: Context) -> Context:
+    """Forget the master's state, so that it is read at once if it is needed."""
+    mesos = evolve(context.model.mesos, master_state=None, read_state_wait=0.0)
+    return context.update(mesos=evolve(mesos, read_state_at=context.now))
 
 
 def _read_state_with_backoff(

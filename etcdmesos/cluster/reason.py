@@ -903,9 +903,9 @@ class Code(enum.Enum):
     RESTORING_SOON = "about to restore the cluster from a backup"
     DATA_LEFT_BEHIND = "copy the members' data now, before it is deleted: {places}"
     DISKS_MAY_BE_NEWER = (
-        "the agents' disks[ on {hosts}] may have newer data than any backup: before a restore or "
-        "an empty start, look for data/etcd-N in their sandboxes and volumes, and copy it[; to "
-        "search for it again, run etcd-mesos-ctl {command}]"
+        "the agents' disks[, at least on {hosts},] may have newer data than any backup: before a "
+        "restore or an empty start, look for data/etcd-N in their sandboxes and volumes, and copy "
+        "it[; to search for it again, run etcd-mesos-ctl {command}]"
     )
     DATA_DAMAGED = "the data of {members} is damaged, so etcd cannot start"
     DATA_GONE = "the data of {members} was not found"

@@ -33,7 +33,8 @@ def reserving_on_d(options=""):
 def uninstalling(before=""):
     """Return a stage that needs offers to destroy the volumes of its killed members."""
     stage = stage_after(f"{HEALTHY}\noperations-wait")
-    stage.play(f"{before}operator uninstall\ntick 0.1\nkilled etcd-1 etcd-2 etcd-3\ntick 0.1")
+    stage.play(f"{before}operator uninstall\ntick 0.1\nstate")
+    stage.play("killed etcd-1 etcd-2 etcd-3\ntick 0.1")
     return stage
 
 

@@ -162,7 +162,8 @@ def test_uninstall_does_not_mark_a_previous_cluster_as_uninstalled():
     `outcome done mark` completes the writing of the new cluster's own marker.
     """
     stage = list_earlier_backup(stage_after(READING_BACKUPS))
-    assert "tear the framework down" in stage.play("operator uninstall\ntick 1\noutcome done mark")
+    stage.play("operator uninstall\ntick 1\nstate")
+    assert "tear the framework down" in stage.play("outcome done mark")
     assert EARLIER_ORIGIN not in marked_uninstalled(stage)
 
 

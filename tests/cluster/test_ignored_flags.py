@@ -14,6 +14,7 @@ UNINSTALLED = """\
     given healthy
     operator uninstall
     tick 1
+    state
     finished etcd-1 etcd-2 etcd-3"""
 FORGET_FIRST = (
     "-adopt has no effect on this cluster: it was uninstalled, so first run etcd-mesos-ctl forget c"

@@ -255,6 +255,7 @@ def test_uninstall_waits_briefly_for_the_volumes_of_lost_agents() -> None:
     stage.play("""\
         operator uninstall
         tick 1
+        state
         etcd
         gone_by_operator etcd-1 etcd-2 etcd-3""")
     assert "tear the framework down" not in stage.play(f"tick {VOLUME_REOFFER_SECONDS - 2:g}")
@@ -267,6 +268,7 @@ def test_an_uninstall_waits_again_for_the_volume_of_an_agent_that_returns_late(b
     output = stage.play(f"""\
         operator uninstall
         tick 1
+        state
         etcd
         unreachable etcd-1
         gone_by_operator etcd-2 etcd-3
@@ -287,6 +289,7 @@ def test_an_uninstall_names_the_volumes_on_absent_agents(last_state: str) -> Non
     stage.play(f"""\
         operator uninstall
         tick 1
+        state
         etcd
         {last_state} etcd-1 etcd-2 etcd-3
         tick 120""")

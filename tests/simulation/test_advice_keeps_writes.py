@@ -106,7 +106,7 @@ def test_the_advice_to_start_empty_names_the_machines_that_mesos_remembers():
     for executor in list(world.executors.running):
         executor.kill()
     wait_until(world, lambda: "-start-empty" in status_text(world))
-    assert f"the agents' disks on {hosts} may have newer data" in status_text(world)
+    assert f"the agents' disks, at least on {hosts}, may have newer data" in status_text(world)
 
 
 @pytest.mark.parametrize("backups_lost", [True, False])
@@ -118,12 +118,12 @@ def test_a_failed_restore_leads_back_to_a_disk_that_was_mounted_after_the_rebuil
     (host,) = hosts_with_executors(world)
     assert world.inject(registered()["DisksMountedLate"](pick=2, seconds=3000.0))
     wait_until(world, lambda: "was not found" in status_text(world))
-    assert f"the agents' disks on {host} may have newer data" in status_text(world)
+    assert f"the agents' disks, at least on {host}, may have newer data" in status_text(world)
     assert world.inject(RecordLost())
     wait_until(world, lambda: "run etcd-mesos-ctl restore" in status_text(world))
     world.operator.restore("20200101T000000Z-0a0b0c0d-g1-e1")
     wait_until(world, lambda: "was abandoned" in status_text(world))
-    assert f"the agents' disks on {host} may have newer data" in status_text(world)
+    assert f"the agents' disks, at least on {host}, may have newer data" in status_text(world)
     world.heal()
     wait_until(world, lambda: healthy(world), 600.0)
     assert_ends_healthy(world, writes)

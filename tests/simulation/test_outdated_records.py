@@ -6,7 +6,7 @@ from attrs import evolve
 from etcdmesos.cluster.state.codec import decode
 from etcdmesos.cluster.state.record import Step
 from etcdmesos.simulation.faults.records import RecordRolledBack
-from etcdmesos.simulation.schedule import run, settle
+from etcdmesos.simulation.schedule import run, settle, uninstall
 from etcdmesos.simulation.swarm import draw_world
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios.lost_records import (
@@ -121,3 +121,15 @@ def test_a_member_whose_first_start_was_never_saved_restarts_with_its_data(volum
 def test_a_late_report_that_the_cluster_served_does_not_hide_the_other_members_data():
     """This seed's random faults once led to a reseed that replaced an intact majority."""
     assert not run(evolve(draw_world(8764360), static_reservations=())).violation
+
+
+@pytest.mark.parametrize("members_run", [True, False])
+def test_an_uninstall_destroys_the_volumes_that_the_record_is_too_old_to_know(members_run):
+    world = cluster_on_volumes(operator=False)
+    for executor in () if members_run else list(world.executors.running):
+        executor.kill()
+    history = world.records.history
+    world.records.restore(next(s for s in history if decode(s.znode.data).framework_id))
+    world.run(100.0)
+    assert phase(world) == "recovering"
+    uninstall(world)

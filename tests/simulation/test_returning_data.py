@@ -6,9 +6,11 @@ import pytest
 
 from etcdmesos.cluster.queries.recovery_attempt import seed_of
 from etcdmesos.cluster.reason import Code
+from etcdmesos.simulation.faults import registered
 from etcdmesos.simulation.faults.majorities import hosts_with_executors
 from etcdmesos.simulation.faults.returning_data import mount_data_disk
-from etcdmesos.simulation.schedule import settle
+from etcdmesos.simulation.schedule import run, settle
+from etcdmesos.simulation.swarm import draw
 from etcdmesos.simulation.world import World
 from tests.simulation.scenarios import returning_data as scenarios
 from tests.simulation.scenarios.quorum_risks import phase, run_until, saved_record
@@ -223,3 +225,8 @@ def test_members_restart_from_volumes_that_reappear_after_scheduler_state_loss()
     Then the agents return with new IDs and their volumes, and the original cluster must recover.
     """
     assert_original_cluster_recovers(scenarios.volumes_return_after_the_record_is_lost())
+
+
+def test_an_automatic_restore_that_cannot_start_gives_way_to_disks_that_are_mounted_late() -> None:
+    """This seed's only backup is too new for the scheduler's etcd."""
+    assert not run(draw(8820073, registered())).violation

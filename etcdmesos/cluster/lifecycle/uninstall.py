@@ -10,6 +10,7 @@ from etcdmesos.backups.purpose import BEFORE_UNINSTALL
 from etcdmesos.cluster.backups.before_changes import ask_for_backup
 from etcdmesos.cluster.backups.endings import mark_backups_uninstalled
 from etcdmesos.cluster.closing.stages import has_stored_last_writes, writes_may_continue
+from etcdmesos.cluster.connections import drop_master_state
 from etcdmesos.cluster.health.probes import plan_probes
 from etcdmesos.cluster.queries.agents import all_settled_at
 from etcdmesos.cluster.queries.members import lost_tasks
@@ -20,7 +21,11 @@ from etcdmesos.cluster.state.events import UninstallAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.steps.snapshot_download import revoke_download_url
 from etcdmesos.cluster.storage.agent_operations import SETTLE_SECONDS
-from etcdmesos.cluster.storage.volumes import VOLUME_REOFFER_SECONDS, retire_volumes
+from etcdmesos.cluster.storage.volumes import (
+    VOLUME_REOFFER_SECONDS,
+    retire_volumes,
+    with_unknown_volumes,
+)
 from etcdmesos.mesos.tasks import ALIVE, TaskStatus
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
@@ -43,14 +48,17 @@ def plan_uninstall(context: Context) -> Context:
     Volumes get a deadline, but every task must end before the framework is removed.  The record
     stays, because a standby or a restarted scheduler would otherwise bootstrap a new cluster.
     """
-    context = _take_listed_tasks(revoke_download_url(context))
+    context = revoke_download_url(context)
     model = context.model
     if model.under_way(Teardown):
         return context
     if isinstance(context.event, UninstallAsked) or model.record.closure is not None:
         # Kill nothing until the request is saved.  A pending kill is repeated until its task is
         # dead, and must not outlive a request whose save has failed.
+        context = drop_master_state(context)  # an old one may lack volumes
         return context.update_record(closure=None).wake_by(context.now + NEXT_STEP_DELAY)
+    context = _take_master_state(context)
+    model = context.model
     # Note at the backup target that this cluster is uninstalled.  Otherwise the next cluster of
     # this name would find its backups, and refuse to start empty.
     context, still_marking_backups = mark_backups_uninstalled(context)
@@ -76,16 +84,20 @@ def plan_uninstall(context: Context) -> Context:
     return context if still_marking_backups or remaining_tasks else gate.tear_down(context)
 
 
-def _take_listed_tasks(context: Context) -> Context:
-    """Move our unreachable tasks from the master's state to the model, which may lack old ones."""
+def _take_master_state(context: Context) -> Context:
+    """Take our unreachable tasks and idle volumes from the master, as the record may lack some."""
     model, state = context.model, context.model.mesos.master_state
-    if state is None or not state.frameworks:
+    if state is None or not (state.frameworks or state.idle_volumes):
         return context
-    own = (t for f in state.frameworks if f.id == model.record.framework_id for t in f.tasks)
-    listed = (TaskStatus(task_id=t.id, agent_id=t.agent_id, state=t.state) for t in own)
+    own = (t for f in state.frameworks if f.id == model.record.framework_id for t in f.live_tasks)
+    listed = [TaskStatus(task_id=t.id, agent_id=t.agent_id, state=t.state) for t in own]
     tasks = {status.task_id: status for status in listed if status.unreachable} | dict(model.tasks)
-    mesos = evolve(model.mesos, master_state=evolve(state, frameworks=()))
-    return context.update(tasks=tasks, mesos=mesos)
+    unix_now = model.unix_time(context.now)
+    record = with_unknown_volumes(model.record, state.idle_volumes, unix_now, keep=0.0)
+    # The volume of an unknown task is listed only once that task has ended, so read again.
+    strays = (s for s in listed if not (s.unreachable or record.member_of_task(s.task_id)))
+    taken = None if any(strays) else evolve(state, frameworks=(), idle_volumes=())
+    return context.update(tasks=tasks, record=record, mesos=evolve(model.mesos, master_state=taken))
 
 
 def _volume_deadline(model: Model, task_deadline: float) -> float:

@@ -13,6 +13,7 @@ from etcdmesos.cluster.migration.members import uninstall_blocker
 from etcdmesos.cluster.observe.mesos import replace_removed_framework
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.queries.readiness import readiness_blocker
+from etcdmesos.cluster.queries.stale_record import newer_than_record
 from etcdmesos.cluster.reason import Code, Reason, join_reasons, refusal
 from etcdmesos.cluster.replies import (
     phase_blocker,
@@ -50,7 +51,8 @@ def _needs_last_backup(model: Model, request: e.UninstallAsked, now: float) -> b
     record = model.record
     has_backups = model.settings.backups is not None or record.backup_target is not None
     is_exempt = request.without_backup or record.uninstalling or has_stored_last_writes(model, now)
-    return has_backups and bool(record.served or record.leftovers) and not is_exempt
+    may_have_data = record.served or record.leftovers or newer_than_record(model)
+    return has_backups and bool(may_have_data) and not is_exempt
 
 
 def _last_backup_blocker(model: Model, now: float) -> Reason | None:

@@ -5,7 +5,7 @@ scheduler can resume the restore at any point.  The decisions made here are the 
 `statecharts/restore.yaml`.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from attrs import evolve
 
@@ -66,7 +66,7 @@ def plan_restore(context: Context) -> Context:
         and restore_blocker(context.model)
         and not _data_returned(context)
     ):
-        return context  # keep the restore, because another scheduler may be able to run it
+        return _search_while_blocked(context, restore)
     if restore.stage in _STAGES_BEFORE_LAUNCH and earlier_backups_blocker(context.model):
         # The list of backups has arrived late.  It shows that an earlier cluster was started with
         # this -restore-from, and has newer backups.  Restoring again would lose its writes.
@@ -74,6 +74,22 @@ def plan_restore(context: Context) -> Context:
         # The restore is cancelled.  Keep requiring a backup, so that no empty cluster starts.
         return context.update_record(starts_from=Origin.BACKUP).check_again()
     return _advance_restore(context, restore)
+
+
+def _search_while_blocked(context: Context, restore: Restore) -> Context:
+    """Keep the restore for another scheduler, but let an automatic one give way to searches."""
+    missing = [m for m in context.model.record.lost_members if m.data_gone and not is_given_up(m)]
+    if restore.by_operator or restore.stage is not RestoreStage.LAUNCHING or not missing:
+        return context
+    if context.now < (search_at := _next_search_at(context.model, missing)):
+        return context.wake_by(search_at)
+    return decide(RESTORE, context, d.DataSearchNeeded()).check_again()
+
+
+def _next_search_at(model: Model, members: Iterable[Member]) -> float:
+    """Return when a waiting restore is interrupted, to look for the members' data again."""
+    since = model.restore_view.since
+    return since + search_pause(since - max(data_search_of(model, m).since for m in members))
 
 
 def _advance_restore(context: Context, restore: Restore) -> Context:
@@ -188,8 +204,8 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
         set(names_blocking_placement(model, now)) - model.offer_search.missing_volumes
     )
     may_return = (member for member in model.record.lost_members if not is_given_up(member))
-    searches = [data_search_of(model, m) for m in may_return if m.name in members_in_the_way]
-    if not searches:
+    missing = [member for member in may_return if member.name in members_in_the_way]
+    if not missing:
         return NotYet()
     # Mesos withholds a declined offer for `refuse` seconds.  Wait until it has repeated all such
     # offers, before concluding that no agent has room.
@@ -201,7 +217,7 @@ def _decide_without_placement(model: Model, restore: Restore, now: float) -> Dec
     if names_with_returned_data(model, now):
         # A lost member's data is back.  That ends an automatic restore, but not an operator's.
         return NotYet() if restore.by_operator else d.DataReturned()
-    search_at = view.since + search_pause(view.since - max(search.since for search in searches))
+    search_at = _next_search_at(model, missing)
     return NotYet(search_at) if now < search_at else d.DataSearchNeeded()
 
 

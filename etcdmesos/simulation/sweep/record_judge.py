@@ -62,7 +62,7 @@ class RecordJudge:
     def read_status(self) -> None:
         """Note whether a scheduler that finds no trace of the cluster warns of newer data."""
         model = self._world.scheduler.model
-        if model is not None and model.phase == "bootstrapping":
+        if model is not None and model.phase in ("bootstrapping", "recovering"):
             codes = {reason.code for reason in reasons(model, self._world.scheduler.now)}
             self._was_warned_of_disks |= Code.DISKS_MAY_BE_NEWER in codes
 
