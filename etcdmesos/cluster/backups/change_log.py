@@ -38,7 +38,7 @@ def plan_change_log(context: Context) -> Context:
     cluster_known = model.store.loaded or model.follower.cluster_id
     if not model.settings.change_log_interval:
         return _plan_follower(context) if model.follower.cluster_id else context  # to stop it
-    if not cluster_known:
+    if not cluster_known or model.record.uninstalling:  # an uninstall keeps any closing mark
         return context
     cluster_may_have_data = model.record.served
     if model.phase == "recovering" and cluster_may_have_data:

@@ -142,11 +142,12 @@ def has_stored_last_writes(model: Model, now: float) -> bool:
     closure, view = model.record.closure, model.backups
     if closure is None or not closure.closed_revision or writes_may_continue(model, now):
         return False
-    if closure.stage is ClosureStage.CLOSED or model.settings.change_log_interval:
+    if not closure.then_uninstall:
         return closure.stage is ClosureStage.CLOSED
     if model.phase != "closed" or view.last is None or view.last.survivor:
         return False
-    # An earlier backup of that revision may lack changes of users, which raise no revision.
+    # Only a new backup is proof.  An earlier one or its log may be damaged by now, and may lack
+    # changes of users, which raise no revision.
     is_fresh = view.last_started_at is not None and view.last_started_at > model.phase_since
     return is_fresh and view.last.revision >= closure.revision
 

@@ -37,7 +37,7 @@ def plan_last_backup(context: Context) -> Context:
         return context
     if has_stored_last_writes(model, context.now):
         return context.update_record(uninstalling=True).wake_by(context.now + NEXT_STEP_DELAY)
-    if model.settings.change_log_interval or writes_may_continue(model, context.now):
+    if writes_may_continue(model, context.now):
         return context
     return ask_for_backup(context, BEFORE_UNINSTALL)
 

@@ -66,6 +66,10 @@ def _stage_failure(model: Model, now: float) -> str:
     writes_were_stopped = bool(closure.closed_revision)
     if writes_were_stopped and writes_may_continue(model, now) and alarm_failure:
         return f"the alarm cannot be raised again: {alarm_failure}"
+    if writes_were_stopped and closure.then_uninstall and model.settings.backups:
+        if model.backups.failures:
+            return f"the backup failed: {model.backups.failure}"
+        return "" if health.serving else "too few members answer"
     if closure.stage is ClosureStage.CLOSED:
         if writes_may_continue(model, now):
             return "raising the alarm again, because a member lacks it"
@@ -83,10 +87,7 @@ def _change_log_failure(model: Model, *, writes_were_stopped: bool, serving: boo
     """
     log = model.follower
     if not model.settings.change_log_interval:
-        closure = model.record.closure
-        if not (closure and closure.then_uninstall and model.settings.backups):
-            return NO_CHANGE_LOG_MESSAGE
-        return f"the backup failed: {model.backups.failure}" if model.backups.failures else ""
+        return NO_CHANGE_LOG_MESSAGE
     if log.store_failure:
         return f"the backup target is failing: {log.store_failure}"
     needs_backup = log.base is None or (writes_were_stopped and new_backup_reason(log))

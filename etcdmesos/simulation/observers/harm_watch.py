@@ -50,5 +50,7 @@ class HarmWatch:
         after_fault = bool(world.faults_injected) or not self.sees_all_faults
         # An adoption is requested with a flag.
         by_flags = bool(world.settings.adopt) or world.settings != world.initial_settings
-        requested = by_flags or world.operator.has_sent_requests
+        # So is a restore, which lasts until the cluster has its size.
+        is_restoring = world.settings.restore.source and "healthy" not in world.ledger.phases
+        requested = by_flags or bool(is_restoring) or world.operator.has_sent_requests
         world.see(Disrupted(action=action, after_fault=after_fault, after_request=requested))
