@@ -38,7 +38,7 @@ def plan_change_log(context: Context) -> Context:
     cluster_known = model.store.loaded or model.follower.cluster_id
     if not model.settings.change_log_interval:
         return _plan_follower(context) if model.follower.cluster_id else context  # to stop it
-    if not cluster_known or model.record.uninstalling:  # an uninstall keeps any closing mark
+    if not cluster_known:
         return context
     cluster_may_have_data = model.record.served
     if model.phase == "recovering" and cluster_may_have_data:
@@ -150,6 +150,8 @@ def _cluster_facts_for_follower(model: Model, now: float) -> ClusterFacts:
     """Return what the change log's writer (the follower) must know of the cluster and backups."""
     if not model.settings.change_log_interval:
         return ClusterFacts(interval=0.0)
+    if model.record.uninstalling:
+        return model.follower.cluster  # so that any closing mark stays
     newest_first = backups_with_quorum(model)
     state = assess(model, now)
     backups = model.backups

@@ -57,8 +57,8 @@ def retire_volumes(
         evolve(
             _volume_of(record, member, unix_now),
             keep_until=unix_now + keep if keep else 0.0,
-            # A member without a sandbox never ran, so its volume has no data.
-            disposable=disposable or not member.sandbox,
+            # A learner without a sandbox never ran.  A first member may have, if the record is old.
+            disposable=disposable or (member.initial_state != "new" and not member.sandbox),
         )
         for member in members
         if member.name not in already_recorded and _has_volume_on_known_agent(member)
