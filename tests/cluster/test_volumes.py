@@ -421,3 +421,21 @@ def test_an_uninstall_after_a_removal_destroys_the_volume_of_a_leftover() -> Non
     assert "tear the framework down" in stage.play("tick 20")
     stage.play("outcome done framework down")
     assert "volume" not in stage.play("uninstall-dry-run")
+
+
+@pytest.mark.parametrize(("initial_state", "disposable"), [("new", False), ("existing", True)])
+def test_a_first_member_may_have_data_although_the_record_never_saw_it_start(
+    initial_state: str, disposable: bool
+) -> None:
+    context = Context(model=subscribed_model(record_with_members()), event=TimerFired(), now=0.0)
+    member = evolve(MEMBERS[0], sandbox="", initial_state=initial_state)
+    (volume,) = retire_volumes(context, [member]).model.record.former_volumes
+    assert volume.disposable == disposable
+
+
+def test_an_update_that_is_older_than_the_scheduler_does_not_hide_a_later_generation() -> None:
+    stage = Stage()
+    stage.play("given launched\ntick 5\nstart\nrecord stored\nsubscribed fw-1")
+    stage.play("running etcd-1 etcd-2 etcd-3\ntick 1")
+    assert stage.model.task_view("etcd-1-1").describe_requests.count
+    assert "record_outdated" in stage.play("copy etcd-1 cluster_id=c2 generation=2")
