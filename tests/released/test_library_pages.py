@@ -55,7 +55,10 @@ def files_of_a_reader():
         "test_failover.py": tests,
         "test_adapters.py": "\n".join(blocks("library/adapters.md", released=True)),
         "test_simulation.py": "\n".join(blocks("library/simulation.md", released=True)),
-        "test_survival.py": "\n".join(blocks("guide/survival.md", released=True)),
+        # This is the changelog's step for a survival report without ZooKeeper.
+        "test_survival.py": "\n".join(blocks("guide/survival.md", released=True)).replace(
+            "mesos1:5050", "zk://zk1/mesos"
+        ),
     }
 
 

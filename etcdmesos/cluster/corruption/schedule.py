@@ -124,11 +124,10 @@ def max_duration(model: Model) -> float:
     return (len(voters(model.record)) + 1) * hash_timeout(model)
 
 
-def compare_before_adding(context: Context) -> tuple[Context, bool]:
-    """Compare the members' hashes unless done recently; return whether a new member must wait.
+def compare_before_change(context: Context) -> tuple[Context, bool]:
+    """Compare the members' hashes unless done recently; return whether a change must wait.
 
-    A new member copies the leader's data, so corruption must be found first.  It waits for one
-    comparison, whatever happens meanwhile, and even if that comparison fails.
+    It waits for one comparison, whatever happens meanwhile, and even if that comparison fails.
     """
     model, now = context.model, context.now
     if not model.settings.compare_interval or len(comparable_voters(model, now)) < 2:

@@ -9,7 +9,7 @@ is started in etcd while no quorum serves.
 from attrs import evolve
 
 from etcdmesos.cluster.backups.before_changes import reset_backup_wait, wait_for_backup
-from etcdmesos.cluster.corruption.schedule import compare_before_adding
+from etcdmesos.cluster.corruption.schedule import compare_before_change
 from etcdmesos.cluster.membership.absence import start_join_timer
 from etcdmesos.cluster.membership.changes import (
     continue_change,
@@ -209,9 +209,11 @@ def _start_next_change(context: Context, state: Assessment) -> Context:
         # This change needs no backup.  Clear the wait for one, unless a rollout may be using it.
         context = reset_backup_wait(context)
 
-    if isinstance(upcoming, Placement | Invitation):
-        # A new member copies the leader's data, so first check that the members' data is equal.
-        context, must_wait = compare_before_adding(context)
+    # First check that the members' data is equal, because a new member copies the leader's, and
+    # fewer than three members cannot outvote a corrupt one.
+    is_planned = isinstance(upcoming, Repair) and upcoming.planned
+    if isinstance(upcoming, Placement | Invitation) or (is_planned and len(state.agreeing) <= 3):
+        context, must_wait = compare_before_change(context)
         if must_wait:
             return context
     return _start_prepared_change(context, upcoming, state)

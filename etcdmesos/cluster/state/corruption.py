@@ -59,7 +59,7 @@ class ComparisonView:
     cost: HashingCost = field(factory=HashingCost)
     """The cost of the last comparison that hashed a member."""
     addition_waits_since: float | None = None
-    """While a new member waits for a comparison: the earliest start of one that counts."""
+    """While a change of members waits for a comparison: the earliest start of one that counts."""
     started_at: float = -math.inf
     """When the last comparison began."""
     last_attempt_at: float = -math.inf
