@@ -1,12 +1,12 @@
 """These queries read the state of a leftover: a former member whose data is kept."""
 
 from etcdmesos.backups.manifest import parse_backup_name
-from etcdmesos.cluster.queries.copies import backups
+from etcdmesos.cluster.queries.copies import backups, copy_of_member
 from etcdmesos.cluster.queries.damage import survivors
 from etcdmesos.cluster.queries.members import ETCD_STOPPED_STATES
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
 from etcdmesos.cluster.state.observations import LeftoverView
-from etcdmesos.cluster.state.record import Leftover, Role, Step
+from etcdmesos.cluster.state.record import Leftover, Member, Role, Step
 from etcdmesos.mesos.tasks import ALIVE
 from etcdmesos.protocol.orders import Report, SavedSnapshot
 
@@ -63,17 +63,30 @@ def stop_is_overdue(model: Model, leftover: Leftover) -> bool:
 def former_survivors(model: Model) -> tuple[Leftover, ...]:
     """Return the former voters that have the newest usable data, best first, or else ().
 
-    That is so if the cluster has no survivor, and no later cluster than theirs has a backup.
+    That is so if no survivor is preferable, and no later cluster than theirs has a backup.
     """
     record = model.record
-    if not record.leftovers or not record.served or survivors(model):
+    if not record.leftovers or not record.served:
         return ()
-    usable = [leftover for leftover in record.leftovers if _could_be_seed(model, leftover)]
+    usable = [
+        leftover
+        for leftover in record.leftovers
+        if _could_be_seed(model, leftover)
+        and all(_outranks(model, leftover, member) for member in survivors(model))
+    ]
     usable.sort(key=lambda leftover: (leftover.generation, leftover.revision), reverse=True)
     if not usable or _newest_backup_generation(model) > usable[0].generation:
         return ()
     of_newest_cluster = [other for other in usable if other.cluster_id == usable[0].cluster_id]
     return tuple(of_newest_cluster[: record.target_size])
+
+
+def _outranks(model: Model, leftover: Leftover, member: Member) -> bool:
+    """Return whether `member` was only recalled, and `leftover` is from a later cluster."""
+    if not member.is_recalled or model.record.reseed is not None:
+        return False
+    is_other = leftover.cluster_id != model.record.cluster_id
+    return is_other and 0 < copy_of_member(model, member).revision < leftover.revision
 
 
 def _could_be_seed(model: Model, leftover: Leftover) -> bool:

@@ -401,6 +401,7 @@ class Operator:
             return
         if force := attempts >= REOPEN_ATTEMPTS:
             world.see(ReopenForced())
+        world.observer.log.note_disturbance()  # an empty segment removes the closing mark
         self.send(e.ReopenAsked, force=force)
 
     def restorable_backups(self) -> tuple[Manifest, ...]:

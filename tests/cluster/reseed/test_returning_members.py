@@ -108,6 +108,14 @@ def test_an_abandoned_reseed_keeps_the_member_of_a_replaced_cluster_stopped() ->
         check_invariants(model, Step(model=model, commands=(executor_message(member, release),)))
 
 
+def test_a_recalled_member_gives_way_to_newer_data_that_returns_before_its_reseed() -> None:
+    stage = stage_after(opening_directives("former_members_need_consent", 2))
+    stage.play("reseed\ntick 1\ncopy etcd-2 revision=100\nrunning etcd-1")
+    output = stage.play("report etcd-1 held commit=10 snapshot=1000000110\ntick 11")
+    assert "only_former_members_left(members=etcd-1" in output
+    assert stage.stored.reseed is None
+
+
 def test_the_member_of_a_replaced_cluster_restarts_on_any_free_ports() -> None:
     output = recalled_member().play("failed etcd-2\ntick 1\noffers b:ports=32000-32999\ntick 12")
     assert "launch etcd-2-2@b:32000+32001" in output
