@@ -110,6 +110,13 @@ def test_a_removed_members_list_counts_only_if_its_data_is_newer(revision, membe
     assert len(stage.stored.members) == members
 
 
+@pytest.mark.parametrize(("serving", "warns"), [(QUORUM, False), (NO_QUORUM, True)])
+def test_a_rebuild_warns_if_it_has_neither_a_quorum_nor_all_copies(serving, warns):
+    stage = rebuilding(serving, "reseed_policy=timeout reseed_timeout=20")
+    stage.play(f"copy etcd-1 {ALL}\ncopy etcd-2 {ALL}\ntick 35")
+    assert (stage.stored.cluster_id, bool(stage.stored.doubtful_rebuild_at)) == ("c1", warns)
+
+
 def test_a_seed_with_a_second_member_is_never_taken_for_abandoned():
     """The old cluster has dropped the seed's member and has newer writes, but clients have left."""
     stage = rebuilding(NO_QUORUM)

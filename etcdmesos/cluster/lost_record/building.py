@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
-from etcdmesos.cluster.lost_record.choice import copy_reports
+from etcdmesos.cluster.lost_record.choice import copy_reports, members_with_unread_data
 from etcdmesos.cluster.lost_record.remains import (
     MesosInventory,
     possible_data_copies,
@@ -142,7 +142,9 @@ def build_record(
         move = Move(stage=MoveStage.OUT, began=model.unix_time(model.phase_since))
     # Raised revisions show a reseed or restore, whose warning may have been lost with the record.
     was_recovered = any(copy.revision > REVISION_BUMP for copy in copy_reports(model).values())
-    is_doubtful = was_recovered or model.operator_task.given_up
+    # Without a quorum's word, a disk that was not read may have had the seed of a later cluster.
+    lacks_copies = model.membership.member_list is None and members_with_unread_data(model)
+    is_doubtful = was_recovered or lacks_copies or model.operator_task.given_up
     record = evolve(
         record,
         doubtful_rebuild_at=model.unix_time(now) if is_doubtful else 0.0,

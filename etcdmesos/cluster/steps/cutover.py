@@ -11,6 +11,7 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.kept_data import data_location
 from etcdmesos.cluster.state.corruption import ComparisonView
+from etcdmesos.cluster.state.disk import Disk
 from etcdmesos.cluster.state.elections import TermHistory
 from etcdmesos.cluster.state.model import Context, MembershipView
 from etcdmesos.cluster.state.placement import AddAttempts
@@ -46,7 +47,11 @@ def replace_cluster(
         corrupt=False,
     )
     context = context.update_member_view(
-        seed.name, disconnected_since=None, joining_since=None, intact_restart_seconds=None
+        seed.name,
+        disconnected_since=None,
+        joining_since=None,
+        intact_restart_seconds=None,
+        disk=Disk(),  # its last fsyncs are from before the outage
     )
     return context.update_record(
         generation=generation,

@@ -111,7 +111,19 @@ class SpaceAlarm(NeedsServingEtcd, Fault):
     def inject(self, world: World) -> None:
         process = chosen([process for process in world.etcd.processes if process.ready], self.pick)
         process.server.raise_alarm("NOSPACE")
-        world.undo_after(self.seconds, lambda: world.operator.disarm("NOSPACE"))
+        world.undo_after(self.seconds, lambda: _disarm_space_alarm(world))
+
+
+def _disarm_space_alarm(world: World) -> None:
+    """Disarm it now, and again if it was raised without a quorum and is committed only later."""
+
+    def check_again() -> None:
+        states = (process.raft.state for process in world.etcd.processes if process.ready)
+        if any(kind == "NOSPACE" for state in states for _, kind in state.alarms):
+            world.operator.disarm("NOSPACE")
+
+    world.operator.disarm("NOSPACE")
+    world.clock.call_after(20.0, check_again)
 
 
 def _unpaused_etcds(world: World) -> list[EtcdProcess]:

@@ -4,7 +4,14 @@ from collections.abc import Iterator
 
 from etcdmesos.cluster.queries.quorum import has_quorum
 from etcdmesos.cluster.queries.stale_record import member_name, newer_than_record
-from etcdmesos.cluster.state.commands import Acknowledge, DestroyVolumes, Kill, Launch, Shutdown
+from etcdmesos.cluster.state.commands import (
+    Acknowledge,
+    DestroyVolumes,
+    Exit,
+    Kill,
+    Launch,
+    Shutdown,
+)
 from etcdmesos.cluster.state.constraints import Agent, first_violated
 from etcdmesos.cluster.state.events import CommandFailed, TaskUpdated
 from etcdmesos.cluster.state.model import EXECUTOR_RUNNING_STATES, Model
@@ -36,7 +43,8 @@ def strays_are_ended(ledger: Ledger, fact: Stepped) -> Iterator[str]:
     stay for a few seconds, until it answers the question whose data it has.
     """
     model = fact.step.model
-    if model.phase == "recovering" or not model.store.loaded:
+    exits = any(isinstance(command, Exit) for command in fact.step.commands)
+    if model.phase == "recovering" or not model.store.loaded or exits:
         return
     knowledge = ledger.knowledge_of(fact.process)
     settings = ledger.settings

@@ -165,3 +165,13 @@ def test_a_reseed_finishes_although_a_restore_has_failed_before_it() -> None:
     stage.model = evolve(stage.model, record=evolve(stage.model.record, restore=failed))
     stage.play("etcd etcd-1 revision=1000000200\nseeded etcd-1\nreport etcd-1 seeded\ntick 1")
     assert (stage.stored.generation, stage.stored.restore) == (2, None)
+
+
+def test_a_seed_is_not_blamed_for_the_slow_fsyncs_before_its_outage() -> None:
+    story = opening_directives("former_members_need_consent", 1)
+    before, _, after = story.partition("etcd etcd-1 leader=none")
+    stage = stage_after(f"{before}etcd etcd-1 etcd-2 etcd-3 fsync-etcd-1=300\ntick 30")
+    assert stage.model.member_view("etcd-1").disk.slow
+    stage.play(f"etcd etcd-1 fsync-etcd-1=300 leader=none{after}")
+    assert stage.stored.reseeds
+    assert not stage.model.member_view("etcd-1").disk.slow
