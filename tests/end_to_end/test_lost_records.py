@@ -165,7 +165,7 @@ def test_a_rebuild_takes_the_settings_from_a_backup_and_replaces_a_removed_frame
         ).close()
         until(lambda: "framework_removed" in cluster.scheduler.reasons(), "the removal is seen")
         assert "a new framework is registered" in cluster.ctl("rebuild", "-dry-run")
-        cluster.ctl("rebuild", "-wait")
+        assert "serves under a new framework" in cluster.ctl("rebuild", "-wait")
         assert cluster.stand.framework_ids() == [cluster.stats()["framework_id"]] != [removed]
         assert cluster.value("order") == "paid"
         assert cluster.wait_until_healthy()["cluster_id"] == cluster_id

@@ -43,10 +43,14 @@ class PendingRequest:
         """Return the serial number of the operator's request, from its ID "EPOCH.NUMBER"."""
         return int(self.id.partition(".")[2])
 
+    @property
+    def epoch(self) -> int:
+        """Return the epoch of the scheduler that accepted the request."""
+        return int(self.id.partition(".")[0])
+
     def predates_failover(self, model: Model) -> bool:
         """Return whether an earlier scheduler accepted the request, so unsaved progress is lost."""
-        accepted_in_epoch, _, _ = self.id.partition(".")
-        return accepted_in_epoch != str(model.record.epoch)
+        return self.epoch != model.record.epoch
 
     def recovery_has_completed(
         self, before: Model, listed_before: Recoveries, listed_after: Recoveries

@@ -6,6 +6,7 @@ from typing import Any
 from attrs import evolve
 
 from etcdmesos.backups.manifest import origin_in, origin_of
+from etcdmesos.cluster.lost_record.building import SKIPPED_EPOCHS
 from etcdmesos.cluster.lost_record.choice import TARGET, members_with_unread_data
 from etcdmesos.cluster.lost_record.remains import find_mesos_inventory, possible_data_copies
 from etcdmesos.cluster.observe.mesos import replace_removed_framework
@@ -83,13 +84,15 @@ def handle_rebuild(context: Context) -> Context:
 
 
 def rebuild_result(
-    _order: PendingRequest, _before: Model, after: Model, now: float
+    order: PendingRequest, _before: Model, after: Model, now: float
 ) -> Result | None:
     """Return the result of `rebuild`, or None until the cluster serves or the rebuild has ended."""
     if after.rebuilding:
         return None
     is_serving = after.record.served and assess(after, now).serving
     if is_serving and after.phase != "recovering":
+        if after.record.epoch < order.epoch + SKIPPED_EPOCHS:  # the record was kept
+            return succeeded("the cluster serves under a new framework")
         return succeeded(str(rebuilt_reason(after.record)))
     has_ended = after.mesos.framework_removed or newer_than_record(after) or is_new(after.record)
     if has_ended or after.record.uninstalling or after.phase == "lost":
