@@ -305,8 +305,8 @@ def _forget_unlisted_members(
             return remove_from_record(context.update(placements={}), newcomer)
     if change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None:
         return continue_change(context, change, listing, state)  # etcd has applied the removal
-    if change.kind is ChangeKind.PROMOTE and unlisted_member_removal(record, listing):
-        # The promotion holds up a removal, so ask etcd to complete it.
+    if change.kind is not ChangeKind.ADD and unlisted_member_removal(record, listing):
+        # The change holds up that removal, so complete it, or cancel it if it is no longer safe.
         return continue_change(context, change, listing, state)
     return context
 
