@@ -885,7 +885,7 @@ class Code(enum.Enum):
     SEED_SILENT = "the seed member has not answered as a new cluster yet[ at {url}][ ({said})]"
     SEED_NOT_LEADING = "the seed member has not become the leader yet"
     SEED_LIST_UNKNOWN = "the seed member has not returned its member list yet"
-    SEED_LISTS_OTHERS = "the seed member still lists other members"
+    SEED_LISTS_OTHERS = "the seed member lists other members: remove them with etcdctl"
     SEED_COMMITS_NOTHING = "the seed member has not committed a write yet ({said})"
 
     # Restores

@@ -125,7 +125,10 @@ def _request_member_list(context: Context, seed: Member, health: MemberHealth) -
     """Ask the new cluster's first member (`seed`) for its member list, unless that is known."""
     view = context.model.membership
     if view.member_list is not None and view.member_list.cluster_id == health.cluster_id:
-        return context
+        if len(view.member_list.members) == 1:
+            return context
+        if context.now < view.next_list_at:  # the operator may remove the others
+            return context.wake_by(view.next_list_at)
     if context.now < view.next_request_at:
         return context.wake_by(view.next_request_at)
     return context.ask(ListMembers(client_url=seed.client_url))

@@ -175,3 +175,11 @@ def test_a_seed_is_not_blamed_for_the_slow_fsyncs_before_its_outage() -> None:
     stage.play(f"etcd etcd-1 fsync-etcd-1=300 leader=none{after}")
     assert stage.stored.reseeds
     assert not stage.model.member_view("etcd-1").disk.slow
+
+
+def test_a_reseed_continues_once_a_member_that_was_added_to_its_seed_is_removed() -> None:
+    story = opening_directives("former_members_need_consent", 1)
+    stage = stage_after(story.replace("\nseeded etcd-1", "\nseeded etcd-1\nby-hand add x learner"))
+    assert "seed_lists_others" in stage.play("tick 15")
+    stage.play("by-hand remove x\ntick 15")
+    assert stage.stored.reseeds

@@ -60,6 +60,8 @@ def discards_a_seed_that_serves() -> Cores:
     # The executor would keep the seed, unless the command says that the operator has given it up.
     giving_up_writes = partial(gate.hold_command, gives_up_writes=True)
     cores = with_patched_module(cores, gate, hold_command=giving_up_writes)
+    # The discarded seed's note would make the scheduler distrust its record, and stop.
+    cores = with_patched_module(cores, stale_record, disproves_record=lambda *_: False)
     return evolve(
         cores, start=lambda settings: cores.start(evolve(settings, watch_gap=NEVER_SECONDS))
     )
