@@ -233,11 +233,15 @@ def test_damaged_settings_in_a_manifest_are_ignored(fields):
     assert values_in_effect(stage.model) == before
 
 
-def test_a_command_outranks_the_settings_of_a_backup_that_is_listed_later():
+@pytest.mark.parametrize(
+    ("command", "answer", "keep"),
+    [("config set backup_keep=7", "refused", "30d"), ("config reset", "accepted", "1")],
+)
+def test_only_a_whole_set_of_settings_outranks_a_backup_that_is_listed_later(command, answer, keep):
     stage = rebuilt_scheduler()
-    stage.play("config set backup_keep=7")
+    assert f"answer {answer}" in stage.play(command)
     list_backups(stage, STRICT)
-    assert stage.stored.config.backup_keep == "7"
+    assert stage.stored.config.backup_keep == keep
 
 
 @pytest.mark.parametrize("answer", ["tick 1", "catalogue", "outcome failed backed"])
