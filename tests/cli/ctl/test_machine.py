@@ -204,7 +204,7 @@ def test_a_volume_on_a_drained_agent_blocks_only_if_it_may_be_needed(
 def test_an_uninstalled_cluster_blocks_only_if_its_members_may_still_run(
     stage, mesos, blockers_on, tmp_path, end, blockers
 ):
-    stage.play(f"operator uninstall\ntick 1\netcd\n{end} etcd-1 etcd-2 etcd-3\ntick 120")
+    stage.play(f"operator uninstall\ntick 1\nstate\netcd\n{end} etcd-1 etcd-2 etcd-3\ntick 120")
     if end == "killed":
         stage.play("outcome done tear")
     else:  # The uninstall waits for these members, but someone else removes the framework.
