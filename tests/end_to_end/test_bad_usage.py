@@ -148,6 +148,7 @@ def test_the_proxy_exits_with_one_line_that_names_a_bad_flag(
 ) -> None:
     flags = {
         "master": "127.0.0.1:1",
+        "front": "gateway",
         "etcd-bin": str(binary(VERSION)),
         "listen-client-urls": f"http://127.0.0.1:{free_port()}",
         flag: value,

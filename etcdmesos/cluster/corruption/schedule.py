@@ -85,10 +85,10 @@ def _is_worth_a_transfer(model: Model, leader: Member, now: float) -> bool:
     view, backup = model.comparison, model.backups.run
     others_differ = view.run is not None and len(set(view.run.hashes.values())) > 1
     suspected = others_differ or bool(view.last_result.conflicts) or view.repair_state is not None
-    addition_waits = view.addition_waits_since is not None and (
-        view.last_attempt_at < view.addition_waits_since
+    change_waits = view.change_waits_since is not None and (
+        view.last_attempt_at < view.change_waits_since
     )
-    is_copied = addition_waits or (backup is not None and backup.member == leader.name)
+    is_copied = change_waits or (backup is not None and backup.member == leader.name)
     omission = view.omitted.get(leader.name)
     max_age = MAX_INTERVALS_WITHOUT_LEADER * model.settings.compare_interval
     return suspected or is_copied or (omission is not None and now - omission.since >= max_age)
@@ -132,12 +132,12 @@ def compare_before_change(context: Context) -> tuple[Context, bool]:
     model, now = context.model, context.now
     if not model.settings.compare_interval or len(comparable_voters(model, now)) < 2:
         return context, False
-    since = model.comparison.addition_waits_since
+    since = model.comparison.change_waits_since
     was_abandoned = since is not None and now >= since + 2 * max_duration(model)
     if since is None or was_abandoned:
         since = model.comparison.started_at if _is_recent_and_complete(model, now) else now
-    context, must_wait = wait_for_comparison(_set_addition_wait(context, since), since)
-    return _set_addition_wait(context, since if must_wait else None), must_wait
+    context, must_wait = wait_for_comparison(_set_change_wait(context, since), since)
+    return _set_change_wait(context, since if must_wait else None), must_wait
 
 
 def _is_recent_and_complete(model: Model, now: float) -> bool:
@@ -154,8 +154,8 @@ def _is_recent_and_complete(model: Model, now: float) -> bool:
     return is_recent and (view.run is not None or not spared)
 
 
-def _set_addition_wait(context: Context, since: float | None) -> Context:
-    return context.update(comparison=evolve(context.model.comparison, addition_waits_since=since))
+def _set_change_wait(context: Context, since: float | None) -> Context:
+    return context.update(comparison=evolve(context.model.comparison, change_waits_since=since))
 
 
 def agreed_hash_since(model: Model, member: Member, since: float) -> DataHash | None:

@@ -303,10 +303,10 @@ def _forget_unlisted_members(
         newcomer = record.member(change.member)
         if newcomer is not None and listing.by_peer_url(newcomer.peer_url) is None:
             return remove_from_record(context.update(placements={}), newcomer)
-    if change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None:
-        return continue_change(context, change, listing, state)  # etcd has applied the removal
-    if change.kind is not ChangeKind.ADD and unlisted_member_removal(record, listing):
-        # The change holds up that removal, so complete it, or cancel it if it is no longer safe.
+        return context
+    is_applied = change.kind is ChangeKind.REMOVE and listing.by_id(change.id) is None
+    if is_applied or unlisted_member_removal(record, listing):
+        # Complete the change, or cancel it if it is no longer safe, so that it holds up no removal.
         return continue_change(context, change, listing, state)
     return context
 

@@ -68,12 +68,9 @@ def former_survivors(model: Model) -> tuple[Leftover, ...]:
     record = model.record
     if not record.leftovers or not record.served:
         return ()
-    usable = [
-        leftover
-        for leftover in record.leftovers
-        if _could_be_seed(model, leftover)
-        and all(_outranks(model, leftover, member) for member in survivors(model))
-    ]
+    usable = [leftover for leftover in record.leftovers if _could_be_seed(model, leftover)]
+    for member in survivors(model) if usable else ():
+        usable = [leftover for leftover in usable if _outranks(model, leftover, member)]
     usable.sort(key=lambda leftover: (leftover.generation, leftover.revision), reverse=True)
     if not usable or _newest_backup_generation(model) > usable[0].generation:
         return ()

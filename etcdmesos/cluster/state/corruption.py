@@ -58,7 +58,7 @@ class ComparisonView:
     run: ComparisonRun | None = None
     cost: HashingCost = field(factory=HashingCost)
     """The cost of the last comparison that hashed a member."""
-    addition_waits_since: float | None = None
+    change_waits_since: float | None = None
     """While a change of members waits for a comparison: the earliest start of one that counts."""
     started_at: float = -math.inf
     """When the last comparison began."""

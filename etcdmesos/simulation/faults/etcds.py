@@ -119,7 +119,7 @@ def _disarm_space_alarm(world: World) -> None:
 
     def check_again() -> None:
         states = (process.raft.state for process in world.etcd.processes if process.ready)
-        if any(kind == "NOSPACE" for state in states for _, kind in state.alarms):
+        if any(state.has_alarm("NOSPACE") for state in states):
             world.operator.disarm("NOSPACE")
 
     world.operator.disarm("NOSPACE")
