@@ -313,7 +313,8 @@ def ctl(admin_port: int, folder: Path, *arguments: str) -> subprocess.CompletedP
     """Run etcd-mesos-ctl against the scheduler with this admin port."""
     flags = f"-admin=127.0.0.1:{admin_port}", f"-token-file={folder}/token"
     command = [str(PROJECT / "bin" / "etcd-mesos-ctl"), *flags, *arguments]
-    return subprocess.run(command, capture_output=True, text=True, check=False)
+    environment = os.environ | {"ETCD_MESOS_YES": "true"}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 
 def scheduler_cpu_seconds(admin_port: int) -> float:

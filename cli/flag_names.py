@@ -51,6 +51,7 @@ ALL_FLAG_NAMES = (
     "certificate-domain",
     "certificate-lifetime",
     "change-log-interval",
+    "check",
     "cluster-name",
     "cluster-size",
     "compare-interval",

@@ -9,8 +9,8 @@ import signal
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from pathlib import Path
 
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.loggers import get_logger
 
@@ -95,5 +95,5 @@ def _content(path: str) -> bytes | None:
     """Return the content of a regular file, or None."""
     with suppress(OSError):
         if os.path.isfile(path):
-            return Path(path).read_bytes()
+            return read_small_file(path)
     return None

@@ -314,7 +314,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.job }}: a CA or a member's certificate expires soon, or a certificate cannot be issued"
+          summary: "{{ $labels.job }}: a CA or a member's certificate expires soon, or a certificate cannot be issued or revoked"
           action: "`etcd-mesos-ctl status` says whether to renew the CA or to run a rollout.
             Runbook: `etcd-mesos-ctl explain EtcdCertificatesEnd`"
           runbook_url: docs/guide/runbooks.md#etcdcertificatesend

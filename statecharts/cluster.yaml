@@ -102,6 +102,7 @@ events:
   declare_dead_asked: The operator declares that members which Mesos cannot reach are dead.
   release_asked: The operator asks to delete the data of former members.
   acknowledge_asked: The operator acknowledges a possible loss of writes, or another backup target.
+  revoke_asked: The operator revokes a client's certificate.
   apply_config_asked: The operator replaces the settings.
   set_config_asked: The operator changes some of the settings.
   unset_config_asked: The operator returns some of the settings to their defaults.
@@ -169,6 +170,7 @@ transitions:
   - {trigger: rebuild_asked, source: '*', before: handle_rebuild, why: the record can be wrong in any phase}
   - {trigger: forget_asked, source: '*', before: handle_forget, why: Mesos can remove the framework in any phase}
   - {trigger: declare_dead_asked, source: '*', before: handle_declare_dead, why: unreachable members can block any phase}
+  - {trigger: revoke_asked, source: '*', before: handle_revoke, why: a key can leak at any time}
   - {trigger: acknowledge_asked, source: '*', before: handle_acknowledge, why: it changes no member}
   - {trigger: [apply_config_asked, set_config_asked, unset_config_asked, reset_config_asked], source: [recovering, bootstrapping, healthy, degraded, reconfiguring, reseeding, restoring, paused, closed, lost], before: handle_config, why: a setting may be what keeps the cluster down}
   - {trigger: release_asked, source: '*', before: handle_release, why: a restore or a new member may need the resources that the data occupies}

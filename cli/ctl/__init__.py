@@ -10,6 +10,7 @@ arguments, and each command imports the rest.
 
 import difflib
 import os
+import re
 import sys
 import textwrap
 from collections.abc import Mapping, Sequence
@@ -21,7 +22,7 @@ from attrs import evolve
 from etcdmesos import flags as f
 from etcdmesos.cli import value_warnings
 from etcdmesos.cli.flags import CONFIG, parse
-from etcdmesos.cli.settings import Setting
+from etcdmesos.cli.settings import FlagValues, Setting
 from etcdmesos.cluster.status.entry import HistoryKind
 from etcdmesos.config.master_fields import ZOOKEEPER_TLS, MasterFields
 from etcdmesos.errors import BadUsage, EtcdMesosError
@@ -30,8 +31,9 @@ lazy from etcdmesos.cli.logs import print_stderr
 lazy from etcdmesos.client.connection import admin_address
 
 from . import unused_flags
-from .definition import Command
+from .definition import GUARDS, YES, Command, always
 lazy from . import file_settings
+lazy from .confirmation import require_consent
 lazy from .connection import admin_client
 lazy from .local_scheduler import using_local_scheduler
 lazy from .output import Output
@@ -81,11 +83,8 @@ FLAGS: tuple[f.Flag, ...] = (
 
 EVENT_TYPES = tuple(kind.value for kind in HistoryKind)
 
-WAIT, DRY_RUN, YES, RETRY_FOR = f.group(
-    "Running an operation",
-    f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes"),
-    f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing"),
-    f.Flag("yes", f.boolean, False, "do not ask for confirmation at an interactive shell"),
+(RETRY_FOR,) = f.group(
+    YES.group,
     f.Flag(
         "retry-for", f.duration, 30.0, "exit with an error once a step has failed for this long"
     ),
@@ -116,6 +115,7 @@ _INSPECT = (
                        "print only the changes", short="w"),
                 f.Flag("verbose", f.boolean, False, "also show the phase, IDs, the last reseed and "
                        "restore, and all problems and proxies", short="v"),
+                f.Flag("check", f.boolean, False, "exit with status 1 if an alert would page"),
             ),
             details="Problems, members, backups and security follow.", example="-watch"),
     Command("members", _STATUS, "list the members and their client URLs", example="-o json"),
@@ -131,8 +131,7 @@ _INSPECT = (
             "-admin is a zk:// URL.",
             example="/etc/etcd-mesos/shop /etc/etcd-mesos/billing"),
     Command("wait", _OPERATIONS, "wait until the cluster is healthy", ("state",),
-            (f.Flag("timeout", f.duration, 0.0, "fail after this time; 0 means no timeout"),),
-            get_choices=lambda module: (module.HEALTHY,),
+            get_choices=lambda module: (module.HEALTHY,), waits="always",
             details="It also waits for any operation in progress.", example="healthy -timeout=10m"),
 )  # fmt: skip
 
@@ -149,7 +148,7 @@ _INVESTIGATE = (
     Command("acknowledge", _OPERATIONS, "accept lost writes, or a new backup target", ("finding?",),
             get_choices=lambda _: ("data_loss", "backup_target"),
             details="FINDING is data_loss (the default) or backup_target.  Its alert stays until "
-            "you run this.", example="-token-file=token"),
+            "you run this.", example="-token-file=token", changes=True),
     Command("events", _STATUS, "show the events of the last month",
             flags=(
                 f.Flag("follow", f.boolean, False, "keep printing new events", short="f"),
@@ -168,43 +167,46 @@ _INVESTIGATE = (
     Command("report", _REPORT, "collect diagnostics for a bug report", ("file?",),
             details="The file contains the settings, status, events, record, logs and versions, "
             "without secrets.  If no scheduler responds, they come from the places that -config "
-            "names.", example="report.tar.gz", skips_file_mistakes=True),
+            "names.", example="report.tar.gz", skips_file_mistakes=True, changes=True),
 )  # fmt: skip
 
 _MAINTAIN = (
     Command("config", _CONFIGURATION, "show or change the cluster's settings",
-            ("action", "arg...?"), (DRY_RUN, YES), get_choices=lambda module: module.ACTIONS,
+            ("action", "arg...?"), (YES,), get_choices=lambda module: module.ACTIONS,
+            changes=True, waits="optionally", reports=("rollout",),
             details="ACTION is show, set NAME=VALUE..., unset NAME..., export, apply FILE or "
             "reset.  set and unset change only the named settings or etcd options.  apply "
             "replaces all settings with those in FILE, which is a scheduler.yaml or an export.  "
-            "reset replaces them with those that the active scheduler was started with.  Changes "
-            "need no restart.", example="set backup-keep=7d member-timeout=90s"),
+            "reset replaces them with those that the active scheduler was started with.  With "
+            "-wait, it also runs the rollout that gives the members the settings.",
+            example="set backup-keep=7d member-timeout=90s"),
     Command("replace", _OPERATIONS, "replace a member with a new one", ("name",),
-            (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"), WAIT),
-            listed_by="members",
+            (f.Flag("undo", f.boolean, False, "cancel the replacement and keep the member"),),
+            listed_by="members", changes=True, waits="optionally", reports=("members",),
             details="The new member joins before the old one is removed.  You can replace a "
             "healthy member.", example="etcd-2 -wait"),
-    Command("restart", _OPERATIONS, "restart a member with its data", ("name",), (WAIT,),
-            listed_by="members",
+    Command("restart", _OPERATIONS, "restart a member with its data", ("name",),
+            listed_by="members", changes=True, waits="optionally", reports=("members",),
             details="The member gets the current etcd, executor and resources.",
             example="etcd-2 -wait"),
-    Command("resize", _OPERATIONS, "change the number of members", ("size",), (WAIT,),
+    Command("resize", _OPERATIONS, "change the number of members", ("size",),
+            changes=True, waits="optionally", reports=("cluster_size", "members"),
             details="Members are added or removed one at a time.", example="5 -wait"),
     Command("rollout", _OPERATIONS, "update the members to match the settings",
             ("action",),
             (
                 f.Flag("without-backup", f.boolean, False, "continue even if backups fail; by "
                        "default, each step requires a backup from the last 10 minutes"),
-                WAIT,
             ), get_choices=lambda module: module.ROLLOUT_ACTIONS,
+            changes=True, waits="optionally", reports=("rollout", "members"),
             details="Members are updated one at a time.  ACTION is start, pause, resume, stop, "
             "undo (roll the members back) or status (show which members differ, and how).",
             example="start -wait"),
     Command("move-leader", _OPERATIONS, "transfer etcd's leadership to another member", ("name?",),
-            (WAIT,), listed_by="members",
+            listed_by="members", changes=True, waits="optionally", reports=("leader",),
             details="The default is the member with the newest data.", example="etcd-3 -wait"),
     Command("defrag", _OPERATIONS, "free space when etcd rejects writes (NOSPACE)",
-            flags=(DRY_RUN, YES),
+            changes=True, loses_data=always, waits="always", reports=("defrag",),
             details="It compacts all history, defragments the members one at a time, and disarms "
             "the alarm.", example="-dry-run"),
     Command("pause", _OPERATIONS, "stop the scheduler from changing the cluster",
@@ -213,33 +215,33 @@ _MAINTAIN = (
                        "you resume", usual_minimum=60),
                 f.Flag("reason", f.text, "", "the reason to show in status; a second pause keeps "
                        "it"),
-                WAIT,
-            ),
+            ), changes=True, waits="optionally", reports=("pause",),
             details="The scheduler first finishes any operation in progress.  It still monitors "
             "the members and takes backups.", example="-for=2h -reason 'new switches' -wait"),
-    Command("resume", _OPERATIONS, "end a pause, or continue a stopped adoption", example=""),
+    Command("resume", _OPERATIONS, "end a pause, or continue a stopped adoption",
+            changes=True, reports=("pause",), example=""),
 )  # fmt: skip
 
 _BACK_UP = (
     Command("backup", _BACKUP, "list, take, verify or fetch backups", ("action", "name?"),
             get_extra_flags=lambda module: module.FLAGS, get_choices=lambda module: module.ACTIONS,
+            changes=True, waits="optionally",
             details="ACTION is list (show the backups and restorable windows), now (take a "
             "backup), verify (check a backup and its change log) or fetch (write a snapshot "
             "file).  Without NAME, verify and fetch use the newest backup and its whole change "
-            "log.", example="now -wait"),
+            "log, and verify fails if that backup is overdue.", example="now -wait"),
     Command("changes", _CHANGES, "list the puts and deletes in the change log",
             get_extra_flags=lambda module: module.FLAGS,
             details="Changes are listed oldest first, with their time and revision.  Use them to "
             "find the moment to restore.", example="-prefix=/orders/ -since=1h"),
     Command("restore", _RESTORE, "restore the cluster, or some keys, from a backup", ("source?",),
             (
-                DRY_RUN,
                 f.Flag("older", f.boolean, False, "use the previous backup if the newest is "
                        "damaged; if the change log is damaged, restore up to the damage"),
-                WAIT,
-                YES,
             ), get_extra_flags=lambda module: module.FLAGS,
             get_choices=lambda module: module.SOURCES, listed_by="backup list",
+            changes=True, loses_data=lambda values: not values["cancel"], waits="optionally",
+            reports=("restore", "restores"),
             details="SOURCE is latest (the default), the name or URL of a backup, or file:///path "
             "on the scheduler's host.  All members must be dead or have damaged data, unless you "
             "set -key, -prefix or -over-living.  Use -at to choose a moment in the change log.",
@@ -249,17 +251,17 @@ _BACK_UP = (
 _RECOVER = (
     Command("reseed", _OPERATIONS, "start a new cluster from the best surviving member",
             flags=(
-                DRY_RUN,
                 f.Flag("member", f.text, "", "use only this member as the seed member", once=True),
-                WAIT,
-                YES,
-            ), details="Use it after a majority of the members is lost.", example="-dry-run"),
+            ), changes=True, loses_data=always, waits="optionally", reports=("reseed", "reseeds"),
+            details="Use it after a majority of the members is lost.", example="-dry-run"),
     Command("declare-dead", _OPERATIONS, "declare members dead when Mesos cannot confirm it",
-            ("name...",), (DRY_RUN, YES), listed_by="members",
+            ("name...",), listed_by="members",
+            changes=True, loses_data=always, reports=("members",),
             details="The scheduler then replaces them, or reseeds or restores the cluster.",
             example="etcd-2 etcd-3 -dry-run"),
     Command("lost-writes", _LOST_WRITES, "list or recover writes lost in a reseed or restore",
-            ("name?",), (YES,), get_extra_flags=lambda module: module.FLAGS,
+            ("name?",), get_extra_flags=lambda module: module.FLAGS,
+            changes=True, loses_data=lambda values: values["put_back"], waits="always",
             details="It compares a former member's data with the cluster.  The default is the "
             "former member with the newest data.",
             example="etcd-2 -prefix=/orders/ -put-back -dry-run"),
@@ -269,36 +271,36 @@ _RECOVER = (
                        "is outdated"),
                 f.Flag("without", f.text, (), "let a waiting rebuild continue without this unread "
                        "data, whose writes may be lost", repeatable=True, takes="NAME"),
-                DRY_RUN, WAIT, YES,
-            ), details="It archives the old record, reads the members' data, and takes the "
+            ), changes=True, loses_data=always, waits="optionally", reports=("members",),
+            details="It archives the old record, reads the members' data, and takes the "
             "settings from the newest backup.  It also restarts a cluster whose framework Mesos "
             "has removed.", example="-wait"),
     Command("release", _OPERATIONS, "delete the data of former members", ("name...",),
-            (DRY_RUN, YES), listed_by="volumes",
+            listed_by="volumes", changes=True, loses_data=always, reports=("leftovers",),
             details="This makes room for new members.  Writes that exist only in that data are "
             "lost.", example="etcd-2 -dry-run"),
 )  # fmt: skip
 
 _MIGRATE = (
-    Command("move-in", _OPERATIONS, "finish an adoption, or cancel a move-out", flags=(WAIT,),
+    Command("move-in", _OPERATIONS, "finish an adoption, or cancel a move-out",
+            changes=True, waits="optionally", reports=("outside",),
             details="Members on Mesos replace all external members.", example="-wait"),
     Command("move-out", _OPERATIONS, "move the cluster out of Mesos, one member at a time",
-            ("member?",), (DRY_RUN,),
+            ("member?",), changes=True, waits="always", reports=("outside",),
             details="MEMBER is NAME=PEER_URL.  The output is the command that starts this "
             "external member.  When it has caught up, one member on Mesos is removed.",
             example="infra1=http://10.0.1.1:2380 -dry-run"),
     Command("close", _CLOSING, "stop all writes before a move to another data centre",
-            flags=(DRY_RUN, RETRY_FOR),
+            flags=(RETRY_FOR,), changes=True, waits="always", reports=("closure",),
             details="The command returns when the rest of the change log is stored and marked as "
             "closed.", example="-dry-run"),
     Command("reopen", _CLOSING, "allow writes again after close",
             flags=(
-                DRY_RUN,
                 f.Flag("force", f.boolean, False, "allow writes even if the mark cannot be "
                        "removed; a restore may then wrongly report that no writes are missing"),
                 RETRY_FOR,
-                YES,
-            ), details="It removes the closed mark from the change log.", example="-dry-run"),
+            ), changes=True, loses_data=lambda values: values["force"], waits="always",
+            details="It removes the closed mark from the change log.", example="-dry-run"),
 )  # fmt: skip
 
 _SET_UP = (
@@ -310,12 +312,12 @@ _SET_UP = (
             "-master and -backup-url are required.  Any other flag of the "
             "scheduler is written to the configuration.  No file is overwritten.",
             example="/etc/etcd-mesos/shop -cluster-name=shop -master=zk://zk1:2181/mesos "
-            "-backup-url=s3://backups/etcd", offline=True),
+            "-backup-url=s3://backups/etcd", offline=True, changes=True),
     Command("units", _UNITS, "update the systemd units in a folder from init", ("dir",),
             details="Run it after an upgrade, and after you change a path, front or "
             "listen-client-urls in the configuration.  "
             "A unit keeps its user, and its previous text is saved as UNIT.old.",
-            example="/etc/etcd-mesos/shop", offline=True),
+            example="/etc/etcd-mesos/shop", offline=True, changes=True),
     Command("check", _CHECK, "test the configuration of a scheduler or a proxy",
             get_extra_flags=lambda module: module.FLAGS,
             get_file_reader=lambda module: module.read_file,
@@ -327,22 +329,26 @@ _SET_UP = (
             get_extra_flags=lambda module: module.CA_FLAGS,
             get_choices=lambda module: tuple(module.ACTIONS),
             details="ACTION is init, or renew (replace the certificate, and keep the key).",
-            example="init", offline=True),
+            example="init", offline=True, changes=True),
     Command("client-cert", _CERTIFICATES, "create a key and a certificate for an application",
             ("name",), get_extra_flags=lambda module: module.CLIENT_FLAGS,
             details="The application needs them to connect to a cluster that uses TLS.",
-            example="myapp -valid-for=90d", offline=True),
+            example="myapp -valid-for=90d", offline=True, changes=True),
+    Command("revoke", _CERTIFICATES, "take an application's access away", ("certificate",),
+            changes=True, waits="optionally", reports=("security",),
+            details="CERTIFICATE is its file or its serial number.  Members then reject its new "
+            "connections.  To end the open ones, restart each member.", example="myapp.crt -wait"),
     Command("completion", _COMPLETION, "print the completion script for bash, zsh or fish",
             ("shell",), get_choices=lambda module: module.SHELLS, example="bash", offline=True),
     Command("uninstall", _OPERATIONS, "remove the cluster, with its tasks and volumes", ("name",),
             (
                 f.Flag("without-backup", f.boolean, False, "give up the writes that no backup has"),
-                DRY_RUN, WAIT, YES,
-            ), details="NAME is the name of the cluster.  First, writes are stopped and the last "
+            ), changes=True, loses_data=always, waits="optionally",
+            details="NAME is the name of the cluster.  First, writes are stopped and the last "
             "ones are backed up.  The backups are kept.",
             example="mycluster -wait"),
     Command("forget", _OPERATIONS, "archive the record after Mesos removed the framework",
-            ("name",), (YES,),
+            ("name",), changes=True, loses_data=always,
             details="NAME is the name of the cluster, which may be uninstalled.  The next "
             "scheduler bootstraps a new cluster, unless agents have this one's volumes.",
             example="mycluster"),
@@ -377,6 +383,31 @@ def main() -> None:
 
 def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     """Parse the arguments and run the command that they name.  Raises EtcdMesosError."""
+    try:
+        command, values = _parse(arguments, environment)
+    except EtcdMesosError:
+        with Output(_requested_format(arguments, environment), environment):
+            raise
+    names_a_cluster = values["config"] or "admin" in values.settings or values.get("dir")
+    with (
+        Output(values["output"], environment) as output,
+        nullcontext() if command.offline or names_a_cluster else using_local_scheduler(values),
+        values.errors_with_location(),
+        admin_client(values, environment, output) as client,
+    ):
+        require_consent(command, values)
+        command.load_function()(client, values, output)
+
+
+def _requested_format(arguments: Sequence[str], environment: Mapping[str, str]) -> str:
+    """Return -output from arguments that cannot be parsed."""
+    line = f"-o={environment.get(f.variable('output'))} {' '.join(arguments)}"
+    formats: list[str] = re.findall(r"(?<!\S)--?o(?:utput)?[= ](json|yaml|table)\b", line)
+    return formats[-1] if formats else "table"
+
+
+def _parse(arguments: Sequence[str], environment: Mapping[str, str]) -> tuple[Command, FlagValues]:
+    """Return the command and its values, and warn of likely mistakes.  Raises EtcdMesosError."""
     asks_for_help = arguments[:1] == ["help"]
     if asks_for_help:
         arguments = [*arguments[1:], "-help"]
@@ -403,27 +434,18 @@ def run(arguments: Sequence[str], environment: Mapping[str, str]) -> None:
     )
     values["arguments"] = tuple(arguments)  # for advice that repeats the command
     values["environment"] = environment
-    names_a_cluster = values["config"] or "admin" in values.settings or values.get("dir")
-    defaults = (
-        nullcontext() if command.offline or names_a_cluster else using_local_scheduler(values)
-    )
+    values["reports"] = command.reports
     warnings = [*values.ignored, *unused_flags.warnings(command.name, values)]
     if command.module != _CHECK:  # `check` includes these warnings in its report
         warnings += value_warnings.about_values(flags, values, value_warnings.IF_EMPTY)
     for warning in warnings:
         print_stderr(f"warning: {warning}")
-    output = Output(values["output"], environment)
-    with (
-        defaults,
-        values.errors_with_location(),
-        admin_client(values, environment, output) as client,
-    ):
-        command.load_function()(client, values, output)
+    return command, values
 
 
 def _find_command(arguments: Sequence[str]) -> int | None:
     """Return the position of the command's name.  In `-config config status`, that is `status`."""
-    take_values = {spelling for flag in FLAGS for spelling in flag.spellings}
+    take_values = {spelling for flag in (*FLAGS, *GUARDS) for spelling in flag.spellings}
     names = [i for i, argument in enumerate(arguments) if argument in _COMMANDS_BY_NAME]
     return min(names, key=lambda i: i > 0 and arguments[i - 1] in take_values, default=None)
 

@@ -14,29 +14,30 @@ from etcdmesos import flags as f
 from etcdmesos.adapters import moments
 from etcdmesos.adapters.backups.drill import TrialResult
 from etcdmesos.adapters.backups.rebuild import Rebuilt
+from etcdmesos.adapters.os_errors import require_writable
 from etcdmesos.backups.plan import Plan
 from etcdmesos.backups.restored import format_lease_id
+from etcdmesos.backups.source import LATEST
 from etcdmesos.cli.logs import BOLD, RED, print_stderr
 from etcdmesos.cli.table import table
 from etcdmesos.client import backups
 from etcdmesos.client.admin import Client
-from etcdmesos.client.errors import NoBackup
+from etcdmesos.client.errors import BackupOverdue, NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig
 from etcdmesos.client.repository import Selection, select
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.file_sync import replacing, sync_if_possible
-from etcdmesos.units import counted, iso_ms
+from etcdmesos.units import counted, iso, iso_ms
 
 from . import target
-from .operations import show_operation
 from .output import Line, Output, Values, age
+from .running import Run
 
 FLAGS = (
     f.Flag("at", moments.parse_moment, None, f"the moment to fetch or verify: {moments.FORMS}",
            takes="MOMENT"),
     *target.READING_FLAGS,
     f.Flag("backup", f.text, "", "the same as NAME", once=True),
-    f.Flag("wait", f.boolean, False, "with now, show progress and wait until the backup finishes"),
     f.Flag("to", f.text, "", "the file to write; required for fetch"),
     f.Flag("restore", f.boolean, False, "with verify, also restore the backup in a separate "
            "directory, start etcd on it, count the keys and compare their hash"),
@@ -56,6 +57,7 @@ COLUMNS = {
     "DRILL": "drilled",
 }
 """A backup's name contains its time and generation."""
+_BACKUP_FIELDS = ("name", "taken_at", "revision", "size")
 _WINDOW = "restorable: {since} to {until} (revisions {first_revision} to {last_revision})"
 
 
@@ -79,7 +81,12 @@ def backup(client: Client, values: Values, output: Output) -> None:
 def _now(client: Client, values: Values, output: Output) -> None:
     """Take a backup now."""
     target.require_scheduler_target(client, values, "for a copy elsewhere, use backup fetch")
-    show_operation(client.backup(), output, wait=values["wait"])
+    run = Run(client, values, output)
+    if run.may_proceed(client.dry_run.backup):
+        operation = client.backup()
+        text = run.finish(operation)
+        newest = client.get("status")["backups"]["newest"] if run.waits else None
+        run.show(operation, text, **{key: (newest or {}).get(key) for key in _BACKUP_FIELDS})
 
 
 def _repository_config(client: Client, values: Values, output: Output) -> RepositoryConfig:
@@ -187,15 +194,20 @@ def _verify(client: Client, values: Values, output: Output) -> None:
         if last_revision
         else []
     )
-    output.show_result(
-        {"name": selection.plan.base.name, **body, "log_checked_until": last_revision}, lines
-    )
+    base = selection.plan.base
+    overdue = backups.describe_overdue(selection) if values["backup"] in ("", LATEST) else ""
+    body |= {"taken_at": iso(base.taken_at), "overdue": bool(overdue)}
+    lines.append(Line(f"it was taken at {body['taken_at']}"))
+    output.show_result({"name": base.name, **body, "log_checked_until": last_revision}, lines)
+    if overdue:
+        raise BackupOverdue(overdue)
 
 
 def _rebuilt_json(plan: Plan, rebuilt: Rebuilt) -> dict[str, Any]:
     """Return the JSON output for a snapshot that was rebuilt from a backup and its change log."""
     return {
         "name": plan.base.name,
+        "taken_at": iso(plan.base.taken_at),
         "revision": rebuilt.revision,
         "as_of": iso_ms(plan.at) if plan.at else None,
         "caveat": rebuilt.caveat,
@@ -212,14 +224,19 @@ def _fetch(client: Client, values: Values, output: Output) -> None:
         raise BadUsage("-to=FILE is required, and must name a file that does not exist yet")
     selection = _select_backup(client, values, output, snapshot_alone=False)
     plan = selection.plan
+    result = {"changed": True, "name": plan.base.name, "file": str(path)}
     try:
+        if values["dry_run"]:
+            require_writable(path.parent)
+            output.show_result(result, [Line(f"{plan.base.name} would be written to {path}")])
+            return
         with replacing(path, suffix=".partial") as temporary:
             rebuilt = selection.write(temporary)
         sync_if_possible(path.parent)
     except OSError as error:
         raise NoBackup(f"-to={path}: {error.strerror or error}") from None
     text = f"{plan.base.name}: {rebuilt.size} bytes at revision {rebuilt.revision} in {path}"
-    output.show_result({**_rebuilt_json(plan, rebuilt), "file": str(path)}, [Line(text)])
+    output.show_result(result | _rebuilt_json(plan, rebuilt), [Line(text)])
 
 
 def _describe_drill(drill: TrialResult) -> str:

@@ -1,6 +1,6 @@
-"""etcd-mesos-ctl ca and client-cert: create or renew a CA, and issue client certificates.
+"""etcd-mesos-ctl ca, client-cert and revoke: manage a CA and the clients' certificates.
 
-These commands need the CA's files, but no scheduler.
+The first two need the CA's files, but no scheduler.
 """
 
 import os
@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdmesos import flags as f
+from etcdmesos.adapters.os_errors import require_writable
 from etcdmesos.certificates.contents import (
     CA_LIFETIME,
     CLIENT_LIFETIME,
@@ -18,17 +19,23 @@ from etcdmesos.certificates.contents import (
     client_contents,
     with_server_hosts,
 )
+from etcdmesos.certificates.serials import parse_serial
 from etcdmesos.client.admin import Client
+from etcdmesos.deployment.account import Account
+from etcdmesos.deployment.new_files import all_or_nothing
 from etcdmesos.errors import BadUsage, EtcdMesosError
-from etcdmesos.statemachine.file_sync import creating, replacing, sync_if_possible
+from etcdmesos.statemachine.file_sync import replacing, sync_if_possible
 from etcdmesos.units import YEAR_10000, iso
 lazy from etcdmesos.adapters.certificates.authority import (
     Authority,
     IssuedCertificate,
     new_authority,
+    read_client_serial,
+    serial_and_expiry,
 )
 
 from .output import Line, Output, Values
+from .running import Run
 
 CA_FILE_FLAGS = f.group(
     "Files of the CA",
@@ -72,16 +79,19 @@ def ca(_client: Client, values: Values, output: Output) -> None:
     if (expires_at := _now() + _validity_seconds(values)) >= YEAR_10000:
         raise BadUsage("-valid-for must end before the year 10000")
     cert_path, key_path = Path(values["ca_cert_file"]), Path(values["ca_key_file"])
-    lines = ACTIONS[values["action"]](cert_path, key_path, expires_at)
-    output.show({"ca_cert_file": str(cert_path), "ca_key_file": str(key_path)}, lines)
+    lines = ACTIONS[values["action"]](cert_path, key_path, expires_at, dry_run=values["dry_run"])
+    files = {"ca_cert_file": str(cert_path), "ca_key_file": str(key_path)}
+    if values["dry_run"]:
+        lines = [Line(f"{cert_path} would be written, and be valid until {_iso_date(expires_at)}")]
+    output.show({"changed": True, **files, "until": _iso_date(expires_at)}, lines)
 
 
-def _create_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
+def _create_ca(cert_path: Path, key_path: Path, expires_at: float, *, dry_run: bool) -> list[Line]:
     for path in (cert_path, key_path):
         if path.exists():
             raise BadUsage(f"{path} exists: members that trust it would not trust a new CA")
     issued = new_authority(_now() - CLOCK_SKEW_SECONDS, expires_at)
-    _write_key_and_certificate(cert_path, key_path, issued)
+    _write_key_and_certificate(cert_path, key_path, issued, dry_run=dry_run)
     return [
         Line(f"created {cert_path} and {key_path}"),
         Line("To replace a cluster's CA: etcd-mesos-ctl explain guide/security.md#rotate-the-ca"),
@@ -91,9 +101,12 @@ def _create_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]
     ]
 
 
-def _renew_ca(cert_path: Path, key_path: Path, expires_at: float) -> list[Line]:
+def _renew_ca(cert_path: Path, key_path: Path, expires_at: float, *, dry_run: bool) -> list[Line]:
     certificates = Authority.read(str(cert_path), str(key_path)).renewed(expires_at)
     try:
+        if dry_run:
+            require_writable(cert_path.resolve().parent)
+            return []
         with replacing(cert_path.resolve()) as new:
             new.write_bytes(certificates)
             shutil.copymode(cert_path, new)
@@ -120,15 +133,32 @@ def client_cert(_client: Client, values: Values, output: Output) -> None:
         raise EtcdMesosError(f"{values['ca_cert_file']} expired on {_iso_date(issuer.until)}")
     folder = Path(values["into"])
     cert_path, key_path = folder / f"{name}.crt", folder / f"{name}.key"
-    issued = issuer.issue(contents)
-    _write_key_and_certificate(cert_path, key_path, issued)
-    expiry_date = _iso_date(min(contents.until, issuer.until))
-    document = {"cert_file": str(cert_path), "key_file": str(key_path), "until": expiry_date}
+    is_new = not (cert_path.exists() and key_path.exists())
+    if is_new:
+        issued = issuer.issue(contents)
+        _write_key_and_certificate(cert_path, key_path, issued, dry_run=values["dry_run"])
+    pem = issued.certificate if is_new else issuer.require_issued(cert_path, key_path, contents)
+    serial, expires_at = serial_and_expiry(pem)
+    until = _iso_date(expires_at)
     flags = f"--cacert={values['ca_cert_file']} --cert={cert_path} --key={key_path}"
-    output.show(
-        document,
-        [Line(f"valid until {expiry_date}; for etcdctl:"), Line(f"  {flags}", no_wrap=True)],
-    )
+    lines = [Line(f"valid until {until}; for etcdctl:"), Line(f"  {flags}", no_wrap=True)]
+    lines.append(Line(f"to revoke it, you need the file or its serial number: {serial}"))
+    if not is_new:
+        lines.insert(0, Line(f"nothing to do: {cert_path} exists, and is kept"))
+    elif values["dry_run"]:
+        serial, lines = "", [Line(f"{cert_path} would be written, and be valid until {until}")]
+    files = {"cert_file": str(cert_path), "key_file": str(key_path)}
+    output.show({"changed": is_new, **files, "until": until, "serial": serial}, lines)
+
+
+def revoke(client: Client, values: Values, output: Output) -> None:
+    """Have the members reject the certificate that a file or a serial number names."""
+    text = values["certificate"]
+    if os.path.exists(text):
+        serial = read_client_serial(text, values["admin_ca_file"])
+    elif not (serial := parse_serial(text)):
+        raise BadUsage(f"{text!r:.80} is neither a file nor a serial number in hex")
+    Run(client, values, output).request(client.dry_run.revoke, client.revoke, serial)
 
 
 def _now() -> float:
@@ -139,19 +169,20 @@ def _iso_date(timestamp: float) -> str:
     return iso(timestamp).partition("T")[0]
 
 
-def _write_key_and_certificate(certificate: Path, key: Path, issued: IssuedCertificate) -> None:
+def _write_key_and_certificate(
+    certificate: Path, key: Path, issued: IssuedCertificate, *, dry_run: bool
+) -> None:
     """Write both files or neither, because a leftover file would block a retry.
 
     Raises BadUsage.
     """
-    _create_file(key, issued.key, 0o600)
-    if secret := _secret_of_the_daemons(key.parent):
-        _copy_owner(secret, key)
-    try:
-        _create_file(certificate, issued.certificate, 0o644)
-    except BadUsage:
-        key.unlink()
-        raise
+    with all_or_nothing(Account("", os.geteuid(), os.getegid()), dry_run=dry_run) as new_files:
+        for folder in (key.parent, certificate.parent):
+            new_files.create_folder(folder)
+        new_files.create_file(key, issued.key, private=True)
+        new_files.create_file(certificate, issued.certificate)
+        if not dry_run and (secret := _secret_of_the_daemons(key.parent)):
+            _copy_owner(secret, key)
 
 
 def _secret_of_the_daemons(folder: Path) -> Path | None:
@@ -169,14 +200,3 @@ def _copy_owner(source: Path, target: Path) -> None:
     with suppress(OSError):
         owner = source.stat()
         os.lchown(target, owner.st_uid, owner.st_gid)
-
-
-def _create_file(path: Path, content: bytes, mode: int) -> None:
-    """Write a new file that has permissions `mode` from its creation.  Raises BadUsage."""
-    try:
-        with creating(path, mode) as file:
-            file.write(content)
-    except FileExistsError:
-        raise BadUsage(f"{path} exists: remove it, or choose another directory") from None
-    except OSError as error:
-        raise BadUsage(f"{path} cannot be written: {error.strerror}") from None

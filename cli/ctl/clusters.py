@@ -21,6 +21,7 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 
 from . import FLAGS as COMMON_FLAGS
 from . import file_settings
+from .named_cluster import require_names_in_file
 from .output import Line, Output, Values, age
 
 _MASTER_FLAGS = (
@@ -64,6 +65,10 @@ def clusters(client: Client, values: Values, output: Output) -> None:
     if values.on_command_line("admin") and not values.on_command_line("master"):
         values["master"] = ""  # that of a variable or the file may be another Mesos
     folders = [_read_folder(path) for path in dict.fromkeys(values["dir"])]
+    typed = {name: s for name, s in values.settings.items() if values.on_command_line(name)}
+    for cluster in (folder.cluster for folder in folders):
+        names = {"cluster_name": cluster.cluster_name, "framework_name": cluster.name}
+        require_names_in_file(typed, cluster.folder, **names)
     # In a script, an unset variable leaves -machine empty.  A list would then mean "free".
     if "machine" in values.settings:
         _check_machine(client, values, folders, output)
@@ -106,7 +111,8 @@ def _require_usable(folders: Sequence[_Folder]) -> None:
 
 def _master_config(client: Client, values: Values) -> MasterConfig:
     """Return the settings for -master, or by default for the scheduler's own master."""
-    return f.to_config(MasterConfig, {**values, "master": values["master"] or master_of(client)})
+    given = {flag.key: values[flag.key] for flag in _FOLDER_FLAGS}
+    return f.to_config(MasterConfig, {**given, "master": values["master"] or master_of(client)})
 
 
 def _print_list(

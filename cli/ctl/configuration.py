@@ -1,7 +1,9 @@
 """etcd-mesos-ctl config: shows, exports and changes the settings of a cluster."""
 
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any
 
 from etcdmesos import flags as f
 from etcdmesos.cli import scheduler_flags, value_warnings
@@ -12,6 +14,7 @@ from etcdmesos.cli.table import table
 from etcdmesos.client.admin import Client
 from etcdmesos.client.dry_runs import DryRun
 from etcdmesos.client.errors import InvalidRequest, Refused
+from etcdmesos.client.operation import deadline_after
 from etcdmesos.client.settings import SettingsChange
 from etcdmesos.client.status import Document
 from etcdmesos.cluster.state.cluster_config import CLUSTER_FLAGS
@@ -21,9 +24,10 @@ from etcdmesos.errors import BadUsage
 from etcdmesos.etcd.options import option_name
 
 from . import setting_texts
-from .confirmation import confirm, must_confirm
+from .confirmation import confirm, is_typed_at_shell, require_terminal
 from .named_cluster import require_names
 from .output import Line, Output, Values
+from .running import Run
 
 ACTIONS = ("show", "set", "unset", "export", "apply", "reset")
 _MISSING_ARGUMENT = {
@@ -158,16 +162,17 @@ def _change(
     file: FlagValues | None = None,
 ) -> None:
     """Show the difference and ask, if that is wanted, and then make only that difference."""
+    run = Run(client, values, output)
     try:
         if values["dry_run"]:
-            preview = dry_run()
-            output.show_result(_result(preview.document, file), map(Line, _lines(preview, file)))
+            run.show_dry_run(_preview(run, dry_run(), file))
             return
-        if must_confirm(values):
-            client.connection.require_token()
-            preview = dry_run()
+        client.connection.require_token()
+        preview = None if values["yes"] else dry_run()
+        if preview and (is_typed_at_shell() or preview.document.get("deleted_backups")):
             if preview.refused:
                 raise Refused(preview.refused)
+            require_terminal("this change deletes backups")
             confirm(client, "This changes its settings.", _lines(preview, file))
             change = request(version=preview.version)
         else:
@@ -176,8 +181,43 @@ def _change(
                 print_stderr(f"warning: {warning}")
     except InvalidRequest as error:
         raise BadUsage(str(error) if file else f"config {values['action']}: {error}") from None
-    result = {**_result(change.document, file), "changed": change.changed}
-    output.show_result(result, [Line(change.message)])
+    result, lines = _result(change.document, file), [change.message]
+    if run.waits:
+        output.name_cluster()
+        output.note(change.message)
+        result["changed"] |= _update_members(run)
+        lines = ["all members have the settings"]
+    run.show(change, change.message, lines, **result)
+
+
+def _needed_rollout(client: Client, *, for_change: bool = False) -> DryRun | None:
+    """Return the dry run of the rollout, if members differ from the settings or soon will."""
+    rollout = client.dry_run.rollout()
+    is_needed = for_change or rollout.changed or client.get("status")["rollout"] != "none"
+    return rollout if is_needed else None
+
+
+def _update_members(run: Run) -> bool:
+    """Wait until the members have the settings, and return whether that has started a rollout."""
+    client, deadline = run.client, deadline_after(run.timeout)
+    rollout = client.rollout() if _needed_rollout(client) else None
+    if rollout is not None:
+        run.finish(rollout)
+    status = client.get("status")
+    if rollout or status["under_way"] or status["cluster_size"] != len(status["members"]):
+        client.wait_until_healthy(run.timeout and max(0.0, round(deadline - time.monotonic())))
+    return rollout is not None and rollout.changed
+
+
+def _preview(run: Run, change: DryRun, file: FlagValues | None) -> DryRun:
+    """Return the dry run of a change of settings, and with -wait, of its rollout."""
+    document = {**_result(change.document, file), "lines": _lines(change, file)}
+    needs_rollout = any(item["needs_rollout"] for item in document["changes"])
+    if run.waits and (rollout := _needed_rollout(run.client, for_change=needs_rollout)):
+        document["lines"] += rollout.lines if rollout.refused else ["the members would be updated"]
+        document["refused"] = change.refused or rollout.refused
+        document["changed"] = change.changed or rollout.changed
+    return DryRun(document)
 
 
 def _lines(preview: DryRun, file: FlagValues | None) -> list[str]:
@@ -186,7 +226,7 @@ def _lines(preview: DryRun, file: FlagValues | None) -> list[str]:
     return [*preview.lines, *(f"warning: {warning}" for warning in warnings)]
 
 
-def _result(response: Document, file: FlagValues | None) -> Document:
+def _result(response: Document, file: FlagValues | None) -> dict[str, Any]:
     """Return the JSON result: the scheduler's response, with the warnings about `file`."""
     result = {key: value for key, value in response.items() if key != "scheduler_flags"}
     return result | {"warnings": [*response.get("warnings", ()), *_file_warnings(file, response)]}

@@ -34,7 +34,7 @@ def admin_client(values: FlagValues, environment: Mapping[str, str], output: Out
         for name in ("kazoo", "etcdmesos.adapters.zookeeper"):
             logging.getLogger(name).addHandler(logging.NullHandler())  # noqa: TID251
     token = _token(values, cleaned_variables(environment))
-    names = required_names(values, environment)
+    names = required_names(values)
 
     def on_scheduler(stats: Document) -> None:
         require_names(names, stats)

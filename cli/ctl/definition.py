@@ -1,9 +1,12 @@
-"""How a command of etcd-mesos-ctl is defined.  Its code is imported only when it is needed."""
+"""How a command of etcd-mesos-ctl is defined.  Its code is imported only when it is needed.
+
+A definition says what the command does to the cluster, and the flags for scripts follow from that.
+"""
 
 import importlib
 from collections.abc import Callable, Iterable
 from types import ModuleType
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from attrs import field, frozen
 
@@ -14,6 +17,23 @@ if TYPE_CHECKING:
     from etcdmesos.client.admin import Client
 
     from .output import Output, Values
+
+WAIT, TIMEOUT, DRY_RUN, YES = f.group(
+    "Running an operation",
+    f.Flag("wait", f.boolean, False, "show progress, and wait until the operation finishes"),
+    f.Flag("timeout", f.duration, 0.0, "stop waiting, and fail, after this time; 0 means never"),
+    f.Flag("dry-run", f.boolean, False, "print what would happen, and change nothing"),
+    f.Flag("yes", f.boolean, False, "do not ask for confirmation"),
+)  # fmt: skip
+GUARDS = f.group(
+    "Guards",
+    f.Flag("cluster-name", f.text, "", "fail unless the command reaches this cluster"),
+    f.Flag("framework-name", f.text, "", "fail unless the command reaches this framework"),
+)
+
+
+def always(_values: Values) -> bool:
+    return True
 
 
 @frozen
@@ -44,6 +64,14 @@ class Command:
     """Whether the command needs no scheduler, so that -config is not used to find one."""
     skips_file_mistakes: bool = False
     """Whether the command runs with the valid entries of a malformed -config."""
+    changes: bool = False
+    """Whether it can change anything.  It then has -dry-run, and reports `changed`."""
+    loses_data: Callable[[Values], bool] | None = None
+    """Tells whether a run can lose data.  Such a run needs consent on the terminal, or -yes."""
+    waits: Literal["never", "optionally", "always"] = "never"
+    """A command that waits has -timeout, and one that does so optionally has -wait."""
+    reports: tuple[str, ...] = ()
+    """The fields of /v1/status that the operation affects, which its JSON result repeats."""
 
     @property
     def help(self) -> str:
@@ -55,10 +83,12 @@ class Command:
 
     def own_flags(self) -> tuple[f.Flag, ...]:
         """Return the command's flags, without those that every command has."""
-        return (
-            *self.flags,
-            *(self.get_extra_flags(self._import_module()) if self.get_extra_flags else ()),
-        )
+        extra = self.get_extra_flags(self._import_module()) if self.get_extra_flags else ()
+        flags = [*self.flags, *extra]
+        flags += [DRY_RUN] * self.changes + [YES] * bool(self.loses_data)
+        flags += {"never": [], "optionally": [WAIT, TIMEOUT], "always": [TIMEOUT]}[self.waits]
+        names = {flag.name for flag in flags}
+        return (*flags, *(guard for guard in GUARDS if guard.name not in names))
 
     def own_file_reader(self) -> ReadFile | None:
         """Return the command's own reader of -config, if it has one."""

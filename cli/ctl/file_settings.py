@@ -19,8 +19,9 @@ from etcdmesos.etcd.members import bracket_ipv6
 from etcdmesos.flags import to_config
 
 from . import FLAGS, TOKEN_VARIABLE
-from .definition import Command
+from .definition import GUARDS, Command
 from .keys import ACCESS_FLAGS
+from .named_cluster import require_names_in_file
 
 KEYS = (*FLAGS, *ACCESS_FLAGS, *scheduler_flags.FLAGS)
 _CONNECTION_FLAGS = frozenset(flag.name for flag in FLAGS) - {"output"}
@@ -45,6 +46,8 @@ def read(
     else:
         settings = config_file.read(KEYS, path)
     if command.offline:
+        names = {flag.key: settings[flag.name].text for flag in GUARDS if flag.name in settings}
+        require_names_in_file(overrides, path, **names)
         return {name: settings[name] for name in settings if name not in _CONNECTION_FLAGS}
     scheduler = _scheduler_values(settings, environment)
     settings = dict(_credentials(scheduler)) | settings

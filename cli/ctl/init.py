@@ -49,10 +49,10 @@ def init(_client: Client, values: FlagValues, output: Output) -> None:
     if not values["dir"]:
         raise BadUsage("DIR is empty: name the folder for the cluster's files")
     account = Account.for_services(values["service_user"])
-    folder = create(
-        Path(values["dir"]), dict(_explicit_flags(values)), account, _parse_scheduler_config
-    )
+    path, flags = Path(values["dir"]), dict(_explicit_flags(values))
+    folder = create(path, flags, account, _parse_scheduler_config, dry_run=values["dry_run"])
     document = {
+        "changed": folder.is_new,
         "folder": str(folder.path),
         "files": list(folder.files),
         "keep_off_site": list(folder.files),
@@ -61,7 +61,12 @@ def init(_client: Client, values: FlagValues, output: Output) -> None:
         "reseed_policy": folder.reseed_policy,
         "service_user": account.name,
     }
-    output.show(document, [*_summary(folder, account), *_next_steps(folder, account)])
+    lines = [*_summary(folder, account), *_next_steps(folder, account)]
+    if not folder.is_new:
+        lines = [Line(f"Nothing to do: init has already created {folder.path} with these flags.")]
+    elif values["dry_run"]:
+        lines = [Line(f"Would create in {folder.path}: {', '.join(folder.files)}")]
+    output.show(document, lines)
 
 
 def _explicit_flags(values: FlagValues) -> Iterator[tuple[str, str | tuple[str, ...]]]:

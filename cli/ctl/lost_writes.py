@@ -15,7 +15,7 @@ from etcdmesos.client.lost_writes import LostWrite, LostWritesPlan, plan_lost_wr
 from etcdmesos.errors import BadUsage
 from etcdmesos.untrusted_text import printable
 
-from .confirmation import confirm, must_confirm
+from .confirmation import confirm
 from .keys import ACCESS_FLAGS, SKIPPED_LEASED, ProgressPrinter, key_list_lines, keys_json
 from .output import Line, Output, Values
 from .target import repository_config
@@ -29,7 +29,6 @@ FLAGS = (
     f.Flag("overwrite", f.boolean, False, "also put back keys that the cluster has changed since"),
     f.Flag("skip-leased", f.boolean, None, "skip keys that had or have a lease, such as locks",
            unset="true, except with -key"),
-    f.Flag("dry-run", f.boolean, False, "only print what -put-back would do"),
     f.Flag("snapshot", f.text, "", "a copy of the member's snapshot on this machine, if its agent "
            "does not send it"),
     *ACCESS_FLAGS,
@@ -52,6 +51,7 @@ def lost_writes(client: Client, values: Values, output: Output) -> None:
             skip_leased=values["skip_leased"],
             snapshot=values["snapshot"],
             config=repository_config(KeysConfig, client, values),
+            timeout=values["timeout"] or None,
         ) as plan:
             if values["put_back"]:
                 _put_back(client, plan, values, output)
@@ -69,7 +69,7 @@ def _check_flags(values: Values) -> None:
         raise BadUsage("set only one of -key, -prefix and -all")
     if values["put_back"] and not choices:
         raise BadUsage("-put-back requires -key, -prefix or -all")
-    for name in ("overwrite", "skip_leased", "dry_run"):
+    for name in ("overwrite", "skip_leased"):
         if values[name] and not values["put_back"]:
             raise BadUsage(f"-{name.replace('_', '-')} requires -put-back")
 
@@ -131,11 +131,13 @@ def _put_back(client: Client, plan: LostWritesPlan, values: Values, output: Outp
     if values["dry_run"]:
         result = plan.dry_run(on_progress=printer)
     else:
-        confirm_changes = partial(_confirm, client) if must_confirm(values) else None
+        confirm_changes = partial(_confirm, client) if values["confirm"] else None
         result = plan.apply(before_writing=confirm_changes, on_progress=printer)
     deleted = result.deleted.count
     changed = result.changed_since
     document = {
+        "changed": result.changed,
+        "member": plan.member,
         "put": result.created.count + result.overwritten.count,
         "deleted": deleted,
         "changed_since": keys_json(changed),

@@ -1,73 +1,32 @@
 """The requests that etcd-mesos-ctl sends to a scheduler, and their progress with -wait."""
 
-from collections.abc import Callable
-
 from etcdmesos import flags as f
 from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.client.admin import Client
-from etcdmesos.client.dry_runs import DryRun
-from etcdmesos.client.errors import Refused
-from etcdmesos.client.operation import Operation
 from etcdmesos.client.status import HEALTHY, Document
 from etcdmesos.errors import BadUsage
 
-from .confirmation import confirm, must_confirm
 from .output import Line, Output, Values, age, multiline_command
+from .running import Run
 
 ROLLOUT_ACTIONS = ("start", "status", "pause", "resume", "stop", "undo")
 
 
-def show_operation(operation: Operation, output: Output, *, wait: bool = False) -> None:
-    """Print the scheduler's response, and with `wait`, the progress and the result."""
-    output.name_cluster()
-    text = operation.message
-    if wait and operation.pending:
-        output.note(text)
-        text = operation.wait()
-    output.show_result({"text": text}, [Line(text)])
-
-
-def show_dry_run(dry_run: DryRun, output: Output) -> None:
-    output.show_result(dry_run.document, map(Line, dry_run.lines))
-
-
-def should_proceed(
-    client: Client, values: Values, output: Output, dry_run: Callable[[], DryRun], loss: str
-) -> bool:
-    """Handle -dry-run and the confirmation, and return whether to request the operation.
-
-    `loss` tells the operator what would be lost.  Raises Cancelled and Refused.
-    """
-    if values["dry_run"]:
-        show_dry_run(dry_run(), output)
-        return False
-    if must_confirm(values):
-        client.connection.require_token()
-        preview = dry_run()
-        if preview.refused:
-            raise Refused(preview.refused)
-        confirm(client, loss, preview.lines)
-    return True
-
-
 def uninstall(client: Client, values: Values, output: Output) -> None:
-    """Remove the named cluster, or show what that would do."""
-    name = values["name"]
+    """Remove the named cluster."""
     backup = _describe_newest_backup(client.get("status"))
     loss = f"This removes the cluster, and its members' data is lost; {backup}."
-    options = {"without_backup": values["without_backup"]}
-    if should_proceed(
-        client, values, output, lambda: client.dry_run.uninstall(name, **options), loss
-    ):
-        show_operation(client.uninstall(name, **options), output, wait=values["wait"])
+    name, without_backup = values["name"], values["without_backup"]
+    Run(client, values, output, loss).request(
+        client.dry_run.uninstall, client.uninstall, name, without_backup=without_backup
+    )
 
 
 def rebuild(client: Client, values: Values, output: Output) -> None:
-    """Rebuild the record, or show which data that would use."""
-    options = {"force": values["force"], "without": values["without"]}
-    effect = "This replaces the record."
-    if should_proceed(client, values, output, lambda: client.dry_run.rebuild(**options), effect):
-        show_operation(client.rebuild(**options), output, wait=values["wait"])
+    """Rebuild the record."""
+    Run(client, values, output, "This replaces the record.").request(
+        client.dry_run.rebuild, client.rebuild, force=values["force"], without=values["without"]
+    )
 
 
 def _describe_newest_backup(status: Document) -> str:
@@ -80,67 +39,58 @@ def _describe_newest_backup(status: Document) -> str:
 
 def forget(client: Client, values: Values, output: Output) -> None:
     """Archive the record of the named cluster, whose framework Mesos has removed."""
-    if must_confirm(values):
-        client.connection.require_token()
-        loss = (
-            f"This abandons cluster {values['name']} and its data.  The next scheduler bootstraps "
-            "a new cluster.  To keep the data, run etcd-mesos-ctl rebuild instead."
-        )
-        confirm(client, loss, [_describe_newest_backup(client.get("status"))])
-    show_operation(client.forget(values["name"]), output)
+    backup = _describe_newest_backup(client.get("status"))
+    loss = f"This abandons the data, which etcd-mesos-ctl rebuild would keep; {backup}."
+    Run(client, values, output, loss).request(client.dry_run.forget, client.forget, values["name"])
 
 
 def reseed(client: Client, values: Values, output: Output) -> None:
-    """Start a new cluster from a surviving member's data, or show what that would do."""
+    """Start a new cluster from a surviving member's data."""
     loss = "Writes that the new cluster cannot recover are lost, even if they were acknowledged."
-    if should_proceed(
-        client, values, output, lambda: client.dry_run.reseed(values["member"]), loss
-    ):
-        show_operation(client.reseed(values["member"]), output, wait=values["wait"])
+    run = Run(client, values, output, loss)
+    run.request(client.dry_run.reseed, client.reseed, values["member"])
 
 
 def declare_dead(client: Client, values: Values, output: Output) -> None:
-    """Declare members dead, or show what that would do."""
+    """Declare members dead."""
     loss = f"Writes that exist only on {', '.join(values['name'])} can be lost."
-    if should_proceed(
-        client, values, output, lambda: client.dry_run.declare_dead(*values["name"]), loss
-    ):
-        show_operation(client.declare_dead(*values["name"]), output)
+    run = Run(client, values, output, loss)
+    run.request(client.dry_run.declare_dead, client.declare_dead, *values["name"])
 
 
 def release(client: Client, values: Values, output: Output) -> None:
-    """Delete the data of former members, or show what that would do."""
+    """Delete the data of former members."""
     loss = f"This permanently deletes the data of {', '.join(values['name'])}."
-    if should_proceed(
-        client, values, output, lambda: client.dry_run.release(*values["name"]), loss
-    ):
-        show_operation(client.release(*values["name"]), output)
+    run = Run(client, values, output, loss)
+    run.request(client.dry_run.release, client.release, *values["name"])
 
 
 def pause(client: Client, values: Values, output: Output) -> None:
     """Stop the scheduler from changing the cluster, until the pause ends."""
-    operation = client.pause(values["for"], reason=values["reason"])
-    show_operation(operation, output, wait=values["wait"])
+    run = Run(client, values, output)
+    run.request(client.dry_run.pause, client.pause, values["for"], reason=values["reason"])
 
 
 def acknowledge(client: Client, values: Values, output: Output) -> None:
     """Clear a finding (a problem that the status reports) that the operator has accepted."""
-    show_operation(client.acknowledge(values["finding"]), output)
+    run = Run(client, values, output)
+    run.request(client.dry_run.acknowledge, client.acknowledge, values["finding"])
 
 
-def resume(client: Client, _values: Values, output: Output) -> None:
+def resume(client: Client, values: Values, output: Output) -> None:
     """Let a paused scheduler change the cluster again."""
-    show_operation(client.resume(), output)
+    Run(client, values, output).request(client.dry_run.resume, client.resume)
 
 
 def replace(client: Client, values: Values, output: Output) -> None:
     """Replace a member by a new one."""
-    show_operation(client.replace(values["name"], undo=values["undo"]), output, wait=values["wait"])
+    run = Run(client, values, output)
+    run.request(client.dry_run.replace, client.replace, values["name"], undo=values["undo"])
 
 
 def restart(client: Client, values: Values, output: Output) -> None:
     """Restart a member with its data."""
-    show_operation(client.restart(values["name"]), output, wait=values["wait"])
+    Run(client, values, output).request(client.dry_run.restart, client.restart, values["name"])
 
 
 def rollout(client: Client, values: Values, output: Output) -> None:
@@ -149,10 +99,13 @@ def rollout(client: Client, values: Values, output: Output) -> None:
     if action not in ROLLOUT_ACTIONS:
         raise BadUsage(f"rollout {action}: must be one of {', '.join(ROLLOUT_ACTIONS)}")
     if action == "status":
-        show_dry_run(client.dry_run.rollout(), output)
+        document = client.get("operations/rollout/dry-run?action=start")
+        document.pop("changed", None)
+        output.show_result(document, map(Line, document["lines"]))
         return
-    operation = client.rollout(action, without_backup=values["without_backup"])
-    show_operation(operation, output, wait=values["wait"])
+    Run(client, values, output).request(
+        client.dry_run.rollout, client.rollout, action, without_backup=values["without_backup"]
+    )
 
 
 def resize(client: Client, values: Values, output: Output) -> None:
@@ -161,12 +114,12 @@ def resize(client: Client, values: Values, output: Output) -> None:
         size = f.whole_number(values["size"])
     except ValueError as error:
         raise BadUsage(f"resize: {error}") from None
-    show_operation(client.resize(size), output, wait=values["wait"])
+    Run(client, values, output).request(client.dry_run.resize, client.resize, size)
 
 
 def move_in(client: Client, values: Values, output: Output) -> None:
     """Replace the members that run outside Mesos with members on Mesos."""
-    show_operation(client.move_in(), output, wait=values["wait"])
+    Run(client, values, output).request(client.dry_run.move_in, client.move_in)
 
 
 def move_out(client: Client, values: Values, output: Output) -> None:
@@ -174,22 +127,22 @@ def move_out(client: Client, values: Values, output: Output) -> None:
 
     Stdout has only the command that starts the next of those members.
     """
-    if values["dry_run"]:
-        show_dry_run(client.dry_run.move_out(values["member"]), output)
+    run = Run(client, values, output)
+    if not run.may_proceed(lambda: client.dry_run.move_out(values["member"])):
         return
     operation = client.move_out(values["member"])
     if not operation.pending:
-        show_operation(operation, output)
+        run.show(operation, operation.message)
         return
     print_stderr(f"cluster {output.cluster_name}: {operation.message}")
-    command = operation.wait()
+    command = operation.wait(run.timeout)
     migration = client.get("status")["outside"]
     if migration and (cert_command := migration["certificate"]):
         print_stderr(
             f"copy ca.crt to that machine, with the files that this command creates: {cert_command}"
         )
     if output.form != "table":
-        output.show_result({"command": command}, [])
+        run.show(operation, operation.message, command=command)
         return
     for line in multiline_command(command):
         print_line(line)
@@ -197,16 +150,14 @@ def move_out(client: Client, values: Values, output: Output) -> None:
 
 def move_leader(client: Client, values: Values, output: Output) -> None:
     """Make another member the leader of etcd."""
-    show_operation(client.move_leader(values["name"]), output, wait=values["wait"])
+    run = Run(client, values, output)
+    run.request(client.dry_run.move_leader, client.move_leader, values["name"])
 
 
 def defrag(client: Client, values: Values, output: Output) -> None:
-    """Free space in etcd and show the result, or show what that would do."""
-    # If a defragmentation is in progress, this command only waits for it, so it need not ask.
-    skip_prompt = must_confirm(values) and (client.get("status")["defrag"] or {}).get("under_way")
+    """Free space in etcd."""
     loss = "This deletes all earlier revisions of every key."
-    if skip_prompt or should_proceed(client, values, output, client.dry_run.defrag, loss):
-        show_operation(client.defrag(), output, wait=True)
+    Run(client, values, output, loss).request(client.dry_run.defrag, client.defrag)
 
 
 def wait(client: Client, values: Values, output: Output) -> None:

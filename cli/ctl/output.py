@@ -6,19 +6,21 @@ they are, for programs such as grep.
 
 import json
 import math
+import re
 import shlex
 import shutil
 import sys
 import textwrap
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Self
 
 from attrs import frozen
 lazy import yaml
 
 from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.cli.settings import FlagValues
+from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import duration
 from etcdmesos.untrusted_text import printable
 
@@ -41,7 +43,10 @@ Lines = Iterable[Line]
 
 
 class Output:
-    """Prints to standard output in the format `form`: table, json or yaml."""
+    """Prints to standard output in the format `form`: table, json or yaml.
+
+    A document is printed at the end of the `with` block, together with the block's error.
+    """
 
     def __init__(self, form: str, environment: Mapping[str, str]) -> None:
         self.form = form
@@ -52,6 +57,19 @@ class Output:
         self.is_terminal = sys.stdout.isatty()
         plain = environment.get("NO_COLOR") or environment.get("TERM") == "dumb"
         self._coloured = self.is_terminal and not plain
+        self._document: Any = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        failure = {"error": _error_json(error)} if isinstance(error, EtcdMesosError) else {}
+        if isinstance(self._document, Mapping):
+            print_document(self.form, {**self._document, **failure})
+        elif self._document is not None:
+            print_document(self.form, self._document)
+        elif failure:
+            self.show_stream_item(failure, [])
 
     @property
     def width(self) -> int | None:
@@ -68,7 +86,7 @@ class Output:
         if self.form == "table":
             self._print_lines(lines)
         else:
-            print_document(self.form, body)
+            self._document = body
 
     def name_cluster(self) -> None:
         """Begin the next output with the cluster's name, unless that was printed already.
@@ -90,7 +108,7 @@ class Output:
         elif self.form == "yaml":
             print("---")
             print_document(self.form, body)
-        else:
+        elif lines:
             self._print_lines(lines)
 
     def note(self, text: str, *, no_wrap: bool = False) -> None:
@@ -128,6 +146,17 @@ class Output:
         if width is None:
             return list(lines)
         return [Line(part, line.colour) for line in lines for part in wrap_line(line, width)]
+
+
+def _error_json(error: EtcdMesosError) -> dict[str, Any]:
+    """Describe an error for scripts.  Its code is the name of its class in the Python library."""
+    code = re.sub(r"(?<=.)(?=[A-Z])", "_", type(error).__name__).lower()
+    code = "failed" if type(error) is EtcdMesosError else code
+    return {
+        "code": code,
+        "text": str(error),
+        "exit_status": 2 if isinstance(error, BadUsage) else 1,
+    }
 
 
 def wrap_line(line: Line, width: int) -> list[str]:

@@ -231,7 +231,12 @@ def _security_facts(status: Status) -> Iterator[tuple[str, str]]:
     security = status["security"]
     tls = security["tls"].replace("partial", "not enforced")
     authentication = {True: "on", False: "off", None: "unknown"}[security["authentication"]]
-    yield "Security", f"TLS {tls}, authentication {authentication}"
+    text = f"TLS {tls}, authentication {authentication}"
+    if revoked := security.get("revoked"):
+        text += f", revoked certificates: {len(revoked)}"
+    if pending := security.get("revocation_pending"):
+        text += f" (not yet on {', '.join(pending)})"
+    yield "Security", text
 
 
 def _scheduler_facts(status: Status) -> Iterator[tuple[str, str]]:

@@ -14,6 +14,7 @@ from pathlib import Path
 from attrs import AttrsInstance, fields_dict
 
 from etcdmesos import flags as f
+from etcdmesos.adapters.os_errors import require_creatable
 from etcdmesos.cli import config_file, scheduler_flags
 from etcdmesos.cli.flags import from_environment, parse_settings
 from etcdmesos.cli.settings import Setting
@@ -75,15 +76,18 @@ def report(client: Client, values: Values, output: Output) -> None:
     name = f"etcd-mesos-report-{output.cluster_name or 'unknown'}-{now:%Y%m%dT%H%M%SZ}"
     path = Path(values["file"] or f"{name}.tar.gz")
     try:
-        with path.open("xb") as archive_file:
-            path.chmod(0o600)
-            archive_file.write(_archive(name, packed, now))
+        if values["dry_run"]:
+            require_creatable(path)
+        else:
+            with path.open("xb") as archive_file:
+                path.chmod(0o600)
+                archive_file.write(_archive(name, packed, now))
     except OSError as error:
         raise BadUsage(f"{path}: {error.strerror}") from None
-    lines = [f"{path} has {', '.join(packed)}", *(f"not in it: {line}" for line in missing)]
-    output.show_result(
-        {"file": str(path), "packed": list(packed), "missing": missing}, map(Line, lines)
-    )
+    verb = "would have" if values["dry_run"] else "has"
+    lines = [f"{path} {verb} {', '.join(packed)}", *(f"not in it: {line}" for line in missing)]
+    result = {"changed": True, "file": str(path), "packed": list(packed), "missing": missing}
+    output.show_result(result, map(Line, lines))
 
 
 class _Contents:

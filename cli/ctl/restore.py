@@ -1,5 +1,6 @@
 """etcd-mesos-ctl restore: restores the whole cluster, or some keys while the cluster serves."""
 
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -15,17 +16,19 @@ from etcdmesos.client.admin import Client
 from etcdmesos.client.dry_runs import DryRun
 from etcdmesos.client.errors import Refused
 from etcdmesos.client.key_restore import RestoredKeys, plan_key_restore
+from etcdmesos.client.key_restore_journal import check_undo_backup
 from etcdmesos.client.keys import KeysConfig
+from etcdmesos.client.operation import deadline_after
 from etcdmesos.client.repository import report_moment
 from etcdmesos.client.restore import Restore, RestoreRequest
 from etcdmesos.config.target import target_url
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import counted
 
-from .confirmation import confirm, must_confirm
+from .confirmation import confirm
 from .keys import ACCESS_FLAGS, SKIPPED_LEASED, ProgressPrinter, key_list_lines, keys_json
-from .operations import show_dry_run, show_operation
 from .output import Line, Output, Values
+from .running import Run
 from .target import (
     SOURCE_FLAGS,
     repository_config,
@@ -82,30 +85,32 @@ def restore(client: Client, values: Values, output: Output) -> None:
 def _cancel(client: Client, values: Values, output: Output) -> None:
     if values["source"]:
         raise BadUsage("-cancel takes no SOURCE: it cancels the restore in progress")
-    conflicts = ("at", "dry_run", "key", "older", "over_living", "prefix", "wait", "without_leased")
+    conflicts = ("at", "key", "older", "over_living", "prefix", "wait", "without_leased")
     for name in conflicts:
         if values[name]:
             raise BadUsage(f"-cancel cannot be used with -{name.replace('_', '-')}")
-    show_operation(client.cancel_restore(), output)
+    Run(client, values, output).request(client.dry_run.cancel_restore, client.cancel_restore)
 
 
 def _restore_cluster(client: Client, values: Values, output: Output) -> None:
     """Ask the scheduler to restore the whole cluster, or with -dry-run show what it would do."""
     _check_cluster_flags(client, values)
     connection, request = client.connection, f.to_config(RestoreRequest, values)
-    waits = values["wait"] and not values["dry_run"]
-    if waits and (running := cluster_restore.find_running_restore(connection, request)):
+    run = Run(client, values, output)
+    if run.waits and (running := cluster_restore.find_running_restore(connection, request)):
         # The restore is already running, so only wait for it.
-        show_operation(running, output, wait=True)
+        run.show(running, running.message if values["dry_run"] else run.finish(running))
         return
     report_moment(connection.reporter, request.at)
     if values["dry_run"]:
-        _dry_run(client, request, values, output)
+        run.show_dry_run(_dry_run(client, request, values))
         return
     _confirm(client, request, values)
     operation = client.restore(**asdict(request, recurse=False))
-    show = _show_chosen_revision if request.at else show_operation
-    show(operation, output, wait=waits)
+    if request.at:
+        _show_chosen_revision(run, operation)
+    else:
+        run.show(operation, run.finish(operation))
 
 
 def _check_cluster_flags(client: Client, values: Values) -> None:
@@ -122,19 +127,17 @@ def _check_cluster_flags(client: Client, values: Values) -> None:
             print_stderr(f"-{name} has no effect without -prefix: set it on the scheduler")
 
 
-def _dry_run(client: Client, request: RestoreRequest, values: Values, output: Output) -> None:
-    """Print what a restore would do.  With -at, read the backups to find its revision."""
+def _dry_run(client: Client, request: RestoreRequest, values: Values) -> DryRun:
+    """Return what a restore would do.  With -at, read the backups to find its revision."""
     preview = client.dry_run.restore(**asdict(request, recurse=False))
     if request.at is None:
-        show_dry_run(preview, output)
-        return
+        return preview
     config, at = repository_config(KeysConfig, client, values), request.at.moment
-    document = cluster_restore.with_revision(
-        client.connection, config, preview.document, request.source, at
+    return DryRun(
+        cluster_restore.with_revision(
+            client.connection, config, preview.document, request.source, at
+        )
     )
-    show_dry_run(DryRun(document), output)
-    if preview.refused:
-        raise Refused(f"{at} would not be restored")
 
 
 def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
@@ -144,36 +147,35 @@ def _confirm(client: Client, request: RestoreRequest, values: Values) -> None:
     cluster (`over_living`), which would lose the writes made since the first time.
     """
     client.connection.require_token()
-    if not must_confirm(values):
+    if not values["confirm"]:
         if request.over_living:
             warning = cluster_restore.repeat_warning(client.connection, request)
             if warning:
                 print_stderr(warning)
         return
     preview = client.dry_run.restore(**asdict(request, recurse=False))
-    # If the dry run found no backup, only warn.  The real restore lists the backups again, and with
-    # -older it may fall back on an earlier one.
+    # If the dry run found no backup, only warn.  The real restore lists the backups again.
     if preview.refused and (preview.document["backup"] or preview.document.get("leased_keys")):
         raise Refused(preview.refused)
     loss = "This replaces all data: the cluster loses every write after the restored revision."
     confirm(client, loss, [f"warning: {preview.refused}"] if preview.refused else preview.lines)
 
 
-def _show_chosen_revision(operation: Restore, output: Output, *, wait: bool = False) -> None:
+def _show_chosen_revision(run: Run, operation: Restore) -> None:
     """Wait until the scheduler has chosen the revision for -at, and print that revision.
 
-    With `wait`, also wait until the restore has finished.
+    With -wait, also wait until the restore has finished.
     """
-    text = operation.message
-    output.note(text)
-    choice = operation.await_chosen_revision()
+    text, deadline = operation.message, deadline_after(run.timeout)
+    run.output.note(text)
+    choice = operation.await_chosen_revision(deadline)
     lines = [str(choice), *([f"warning: {choice.caveat}"] if choice.caveat else [])]
-    if wait:
+    if run.waits:
         for line in lines:
-            output.note(line)
-        text = operation.wait()
+            run.output.note(line)
+        text = operation.wait(deadline - time.monotonic())
         lines = [text]
-    output.show_result({"text": text, **asdict(choice)}, map(Line, lines))
+    run.show(operation, text, lines, **asdict(choice))
 
 
 # Some keys
@@ -204,19 +206,25 @@ def _restore_keys(client: Client, values: Values, output: Output) -> None:
     ) as plan:
         if config.backup_url and "://" not in values["source"]:
             output.note(f"the backup is of cluster {config.cluster_name}, at {target_url(config)}")
-        if must_confirm(values):
+        if values["confirm"]:
             loss = "Keys that are overwritten or deleted lose their current values."
-            confirm(
-                client,
-                loss,
-                (line.text for line in _summary_lines(plan.dry_run(), dry_run=True)),
-            )
+            preview = plan.dry_run()
+            _check_undo_backup(client, preview, values)
+            confirm(client, loss, (line.text for line in _summary_lines(preview, dry_run=True)))
         printer = ProgressPrinter(output)
         if values["dry_run"]:
             result = plan.dry_run(on_progress=printer)
         else:
             result = plan.apply(without_backup=values["without_backup"], on_progress=printer)
     output.show_result(_key_restore_json(result), _summary_lines(result, dry_run=values["dry_run"]))
+    if values["dry_run"]:
+        _check_undo_backup(client, result, values)
+
+
+def _check_undo_backup(client: Client, preview: RestoredKeys, values: Values) -> None:
+    """Raise KeyRestoreFailed if the restore would fail for lack of its undo backup."""
+    if preview.changed and not values["without_backup"]:
+        check_undo_backup(client.connection)
 
 
 def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
@@ -225,8 +233,11 @@ def _key_restore_json(result: RestoredKeys) -> dict[str, Any]:
     # "deleted", and one that it deleted was "new".
     written = {"deleted": result.created, "changed": result.overwritten, "new": result.deleted}
     return {
+        "changed": result.changed,
         "same": result.unchanged,
-        **{kind: names.count for kind, names in written.items()},
+        "deleted": result.created.count,
+        "overwritten": result.overwritten.count,
+        "new": result.deleted.count,
         "keys": {kind: keys_json(names) for kind, names in written.items()},
         "newer": result.newer,
         "without_lease": keys_json(result.without_lease),

@@ -14,6 +14,7 @@ from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.units import without_seconds
 
+from . import paging
 from .output import Line, Output, Values
 from .overview import Status, format_bytes, member_table, overview, stable_lines
 
@@ -37,7 +38,15 @@ def status(client: Client, values: Values, output: Output) -> None:
     def lines(body: Status) -> list[Line]:
         return overview(body, datetime.now(UTC), output.width, verbose=values["verbose"])
 
-    if not values["watch"]:
+    if values["check"]:
+        body = client.get("status")
+        applies = paging.conditions(body, client.get("events")["events"])
+        alerts = [name for name in applies if applies[name]]
+        output.show({**body, "alerts": alerts}, lines(body))
+        if alerts:
+            advice = f"see etcd-mesos-ctl explain {alerts[0]}"
+            raise paging.WouldPage(f"{', '.join(alerts)} would page: {advice}")
+    elif not values["watch"]:
         body = client.get("status")
         output.show(body, lines(body))
     elif output.can_redraw:

@@ -15,6 +15,7 @@ from etcdmesos.deployment.config_text import FlagTexts
 from etcdmesos.deployment.services import Change, Service
 from etcdmesos.errors import BadUsage
 
+from .named_cluster import require_names_in_file
 from .output import Line, Output
 
 
@@ -27,8 +28,9 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
             f"cannot find scheduler.yaml or proxy.yaml in {folder}: name a folder from init"
         )
     changes: dict[Path, Change] = {}
+    require_names_in_file(values.settings, str(folder), cluster_name=services[0].cluster)
     for service in services:
-        changes |= service.update_units()
+        changes |= service.update_units(dry_run=values["dry_run"])
     lines = [Line(f"{change:<11}{unit}", no_wrap=True) for unit, change in changes.items()]
     if "updated" in changes.values():
         lines.append(
@@ -36,7 +38,10 @@ def units(_client: Client, values: FlagValues, output: Output) -> None:
         )
     for service in services:
         lines += _advice(service, changes)
-    output.show({str(unit): change for unit, change in changes.items()}, lines)
+    if values["dry_run"]:
+        lines[len(changes) :] = [Line("This is a dry run: no unit was written.")]
+    changed = set(changes.values()) != {"unchanged"}
+    output.show({"changed": changed} | {str(unit): changes[unit] for unit in changes}, lines)
 
 
 def _advice(service: Service, changes: Mapping[Path, Change]) -> Iterator[Line]:

@@ -14,6 +14,12 @@ _RULES = (
     ("backup fetch", "", "restore|work-dir"),
     ("backup .*", "without -restore", "etcd.*-bin"),
     ("backup list|rollout (status|pause|stop)", "", "wait"),
+    ("backup (verify|fetch)|config (show|export)", "", "wait"),
+    ("(?!restore ).*", "without -wait", "timeout"),
+    ("status ", "with -check", "watch"),
+    ("backup (list|verify)|rollout status", "", "dry-run"),
+    ("lost-writes .*", "without -put-back", "dry-run"),
+    ("(ca|client-cert) .*", "without -config", "(cluster|framework)-name"),
     ("rollout (?!start).*", "", "without-backup"),
     ("replace .*", "with -undo", "wait"),
     ("config (show|export)", "", "dry-run|yes"),
@@ -24,6 +30,7 @@ _RULES = (
     ("lost-writes .*", "", "restore-.*"),
     ("clusters .+", "without -machine, if DIR is given", "admin.*|master|mesos-.*"),
     ("clusters .*", "with -master", "admin"),
+    ("clusters ", "with -master", "(cluster|framework)-name"),
     ("(init|units|check|ca|client-cert|completion) .*", "", "admin|admin-ca-file|token-file"),
     ("(units|completion) .*", "", "config"),
     ("init .*", "", "v|vmodule|.*stderr.*|log_backtrace_at|driver-port|.*-provider"),
@@ -38,7 +45,8 @@ def warnings(command: str, values: FlagValues) -> Iterator[str]:
     for subject, condition, pattern in _RULES:
         unused = [f"-{name}" for name in typed if re.fullmatch(pattern, name)]
         if unused and re.fullmatch(subject, f"{command} {argument}"):
-            given = {n for n in re.findall(r" -([\w-]+)", condition) if values[n.replace("-", "_")]}
+            names = re.findall(r" -([\w-]+)", condition)
+            given = {name for name in names if values.get(name.replace("-", "_"), True)}
             if given.intersection(typed) if condition.startswith("with ") else not given:
                 use = " ".join(filter(None, (command, values.get("action"), condition)))
                 yield f"{', '.join(unused)}: no effect on {use}: remove it"

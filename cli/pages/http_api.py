@@ -9,7 +9,7 @@ from etcdmesos.errors import EtcdMesosError
 
 from . import markdown as md
 
-HEADER = ("operation", "what it does", "parameters", "dry run")
+HEADER = ("operation", "what it does", "parameters")
 
 
 def page(path: Path) -> str:
@@ -23,6 +23,4 @@ def page(path: Path) -> str:
 
 def _rows() -> Iterator[tuple[str, ...]]:
     for operation in OPERATIONS:
-        parameters = md.code_list(operation.descriptions)
-        dry_run = "yes" if operation.dry_run else ""
-        yield f"`{operation.name}`", operation.summary, parameters, dry_run
+        yield f"`{operation.name}`", operation.summary, md.code_list(operation.descriptions)

@@ -5,6 +5,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
 
@@ -21,7 +22,7 @@ def read_secret(flag: str, path: str, advice: str = "") -> str:
     would silently turn authentication off.
     """
     try:
-        text = Path(path).read_text(encoding="utf-8-sig").strip()
+        text = b"\n".join(read_small_file(path).splitlines()).decode("utf-8-sig").strip()
     except FileNotFoundError as error:
         raise BadUsage(f"-{flag}={path}: {error.strerror}; {advice}".rstrip("; ")) from None
     except OSError as error:

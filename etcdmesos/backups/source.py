@@ -43,6 +43,13 @@ class Source:
         return text if self.at is None else f"{text} at {self.at}"
 
     @property
+    def description(self) -> str:
+        """Return the source in words, for use in a sentence."""
+        if self.name or self.path:
+            return str(self)
+        return "the newest backup" if self.at is None else f"the data as of {self.at}"
+
+    @property
     def folder(self) -> str:
         """Return the URL of the folder that has the backup, or "" if `name` has no folder."""
         return self.name.rpartition("/")[0]

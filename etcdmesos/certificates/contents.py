@@ -51,6 +51,8 @@ class CertificateContents:
     """The IP addresses at which the owner may serve."""
     names: tuple[str, ...] = field(default=())
     """The host names at which the owner may serve."""
+    revocable: bool = False
+    """Only an application's certificate is, so that no member or scheduler can be locked out."""
 
 
 def client_contents(
@@ -69,6 +71,7 @@ def client_contents(
         until=now + lifetime,
         owner=name,
         user=name if as_user else "",
+        revocable=True,
     )
 
 

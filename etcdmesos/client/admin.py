@@ -118,9 +118,7 @@ class Client:
     ) -> Operation:
         """Start or control an update of the members to the settings."""
         fields = {"action": action, "without_backup": without_backup}
-        # The lambda tells whether some members still differ from the flags, because only then is a
-        # dry run accepted.  "pause" and "stop" have no outcome to wait for.
-        finished = outcomes.rollout_outcome(lambda: not self.dry_run.rollout().refused)
+        finished = outcomes.rollout_outcome  # "pause" and "stop" have no outcome to wait for
         by_action = {"start": finished, "resume": finished, "undo": outcomes.rollout_undo_outcome}
         return self._start("rollout", fields, by_action.get(action), outcomes.rollout_steps)
 
@@ -144,6 +142,10 @@ class Client:
     def resume(self) -> Operation:
         """End a pause, or continue the stopped takeover of an external cluster (-adopt)."""
         return self._start("resume", {})
+
+    def revoke(self, serial: str) -> Operation:
+        """Have the members reject the client certificate with this serial number, in hex."""
+        return self._start("revoke", {"serial": serial}, outcomes.revoke_outcome, by_history=False)
 
     # Settings.  A change with the `version` of its dry run makes only the difference shown there.
 
@@ -246,7 +248,7 @@ class Client:
         """
         accepted = self.connection.submit("reopen", {"force": force})
         wait = partial(closure.await_reopened, self.connection, accepted.request_id, retry_for)
-        return Operation(accepted.message, wait)
+        return Operation(accepted, wait)
 
     def uninstall(self, cluster_name: str, *, without_backup: bool = False) -> Operation:
         """Back up the last writes, and remove the cluster.  Its name is a safeguard."""
@@ -287,10 +289,10 @@ class Client:
         """
         accepted = self.connection.submit(operation, fields)
         if outcome is None:
-            return Operation(accepted.message)
+            return Operation(accepted)
         request_id = accepted.request_id if by_history else ""
         wait = partial(await_outcome, self.connection, outcome, steps, order=request_id)
-        return Operation(accepted.message, wait)
+        return Operation(accepted, wait)
 
     def _schedulers(self) -> Schedulers:
         """Return the schedulers' addresses, or for a zk:// URL a callable that looks them up."""

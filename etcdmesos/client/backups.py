@@ -25,7 +25,12 @@ from etcdmesos.client.log_tail import change_log_status
 from etcdmesos.client.repository import Selection, backup_errors, open_repository, scratch_file
 from etcdmesos.client.status import Document
 from etcdmesos.errors import BadUsage
-from etcdmesos.units import iso
+from etcdmesos.units import duration, iso
+lazy from etcdmesos.cluster.queries.saved_settings import settings_in
+lazy from etcdmesos.cluster.state.cluster_config import ClusterConfig
+
+OVERDUE_INTERVALS = 2
+"""A backup is overdue at this multiple of -backup-interval.  The next one takes time to upload."""
 
 
 @backup_errors()
@@ -142,6 +147,25 @@ def verify_log(selection: Selection) -> int | None:
     for _ in selection.plan.log.revisions(manifest.revision, last):
         pass
     return last if last > manifest.revision else None
+
+
+@backup_errors()
+def describe_overdue(selection: Selection) -> str:
+    """Say why the selected backup is too old to be the newest, or return "".
+
+    The interval is the one that the backup has stored, so this needs no scheduler.
+    """
+    backup, log = selection.plan.base, selection.plan.log
+    saved = settings_in(backup, ClusterConfig()) if backup.settings else None
+    age = time.time() - backup.taken_at  # noqa: TID251
+    if saved is None or age <= OVERDUE_INTERVALS * saved.config.backup_interval:
+        return ""
+    if log.is_closed_at(log.end().revision):
+        return ""  # a closed cluster has no new writes, and takes no backups
+    return (
+        f"the newest backup is {duration(age)} old, but one is due every "
+        f"{duration(saved.config.backup_interval)}: see etcd-mesos-ctl status"
+    )
 
 
 @backup_errors()

@@ -29,7 +29,7 @@ class Closing(Operation):
 
     def __init__(self, connection: Connection, accepted: Accepted, retry_for: float) -> None:
         """Track the `accepted` request to stop writes.  A step may fail for `retry_for` seconds."""
-        super().__init__(accepted.message, self._await_closed)
+        super().__init__(accepted, self._await_closed)
         self._request_id = accepted.request_id
         self._connection, self._retry_for = connection, retry_for
         self._status: Document = {}

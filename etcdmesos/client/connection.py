@@ -163,13 +163,11 @@ class Connection:
         response = self._request(address, path, headers=headers, seconds=seconds)
         return self._decode(address, path, *response)
 
-    def dry_run(
-        self, operation: str, fields: Document, *, with_token: bool = False, seconds: float = 0.0
-    ) -> Document:
-        """Return what the scheduler would do.  It ignores fields that it does not know."""
+    def dry_run(self, operation: str, fields: Document, *, seconds: float = 0.0) -> Document:
+        """Return what the scheduler would do.  It checks the token, if there is one."""
         path = f"operations/{operation}/dry-run?{query_string(fields)}"
         self.await_takeover()
-        return dict(self.get(path, with_token=with_token, seconds=seconds))
+        return dict(self.get(path, with_token=True, seconds=seconds))
 
     def require_token(self) -> None:
         """Raise BadUsage if there is no token."""

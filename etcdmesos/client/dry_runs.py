@@ -1,5 +1,6 @@
 """Asks the scheduler what an operation would do."""
 
+import math
 from collections.abc import Iterable
 
 from attrs import frozen
@@ -23,6 +24,11 @@ class DryRun:
         return str(self.document["refused"])
 
     @property
+    def changed(self) -> bool:
+        """Whether the operation would change anything."""
+        return not self.refused and bool(self.document.get("changed", True))
+
+    @property
     def lines(self) -> tuple[str, ...]:
         return tuple(self.document["lines"])
 
@@ -38,9 +44,45 @@ class DryRuns:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def rollout(self) -> DryRun:
+    def backup(self) -> DryRun:
+        return self._get("backup")
+
+    def resize(self, size: int) -> DryRun:
+        return self._get("resize", size=size)
+
+    def replace(self, member: str, *, undo: bool = False) -> DryRun:
+        return self._get("replace", member=member, undo=undo)
+
+    def restart(self, member: str) -> DryRun:
+        return self._get("restart", member=member)
+
+    def rollout(self, action: str = "start", *, without_backup: bool = False) -> DryRun:
         """Describe how the members would be updated to the settings."""
-        return self._get("rollout", action="start")
+        return self._get("rollout", action=action, without_backup=without_backup)
+
+    def move_leader(self, member: str = "") -> DryRun:
+        return self._get("move-leader", member=member)
+
+    def pause(self, seconds: float = 0, *, reason: str = "") -> DryRun:
+        return self._get("pause", seconds=math.ceil(seconds), reason=reason)
+
+    def resume(self) -> DryRun:
+        return self._get("resume")
+
+    def revoke(self, serial: str) -> DryRun:
+        return self._get("revoke", serial=serial)
+
+    def acknowledge(self, finding: str = "") -> DryRun:
+        return self._get("acknowledge", **({"finding": finding} if finding else {}))
+
+    def cancel_restore(self) -> DryRun:
+        return self._get("cancel-restore")
+
+    def move_in(self) -> DryRun:
+        return self._get("move-in")
+
+    def forget(self, cluster_name: str) -> DryRun:
+        return self._get("forget", cluster=cluster_name)
 
     def set_config(self, settings: Document) -> DryRun:
         """Test the settings, and describe what they would change.  This needs the token."""
@@ -109,8 +151,7 @@ class DryRuns:
 
     def rebuild(self, *, force: bool = False, without: Iterable[str] = ()) -> DryRun:
         """Describe the data that a rebuild of the record would read.  This needs the token."""
-        fields = {"force": force, "without": list(without)}
-        return DryRun(self._connection.dry_run("rebuild", fields, with_token=True))
+        return self._get("rebuild", force=force, without=list(without))
 
     def _get(self, operation: str, **fields: object) -> DryRun:
         return DryRun(self._connection.dry_run(operation, fields))

@@ -51,6 +51,10 @@ class NoBackup(EtcdMesosError):
         """If the change log is damaged, the last revision before the damage."""
 
 
+class BackupOverdue(EtcdMesosError):
+    """The newest backup is usable, but newer ones should exist."""
+
+
 class KeyRestoreFailed(_Uncertain):
     """Some or all of the keys could not be put back."""
 

@@ -131,10 +131,10 @@ class KeyRestorePlan:
         before_writing: Callable[[int], None] = lambda _: None,
     ) -> RestoredKeys:
         """Restore the selected keys from the snapshot `database`, and summarize the changes."""
-        entries = database.newest(options.prefix)
-        progress = put_back(
-            entries, self._keys, options, progress_callback(on_progress), before_writing
-        )
+        with closing(database.newest(options.prefix)) as entries:
+            progress = put_back(
+                entries, self._keys, options, progress_callback(on_progress), before_writing
+            )
         # A single key was requested (`exact`), but neither side has it.
         if options.exact and not progress.handled_count:
             raise KeyRestoreFailed(

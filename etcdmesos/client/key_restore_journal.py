@@ -1,10 +1,11 @@
 """The scheduler's part in a key restore: a backup before the first write, and the event history.
 
-The restore itself needs only etcd.  If neither can be requested, it therefore continues with a
-warning.  It stops if a backup was requested and did not succeed.
+No key is changed without that backup, unless the caller has given it up.  The history is optional.
 """
 
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Self
 
 from etcdmesos.backups.keys import KeyRestoreOptions, key_text
@@ -49,12 +50,12 @@ class Journal:
         self._report_failed = False
         self._announced = False
         self._request_id = ""
-        self._is_single_key = options.exact
         self._fields = {
             "prefix": key_text(options.prefix),
             "source": source,
             "revision": revision,
             "delete_newer": options.delete_newer,
+            **({"exact": True} if options.exact else {}),
         }
         self.backup: str | None = None
         """The name of the backup that was taken first."""
@@ -64,42 +65,31 @@ class Journal:
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         if error is not None and self._announced:
-            self._announce(result=f"failed: {str(error) or 'interrupted'}")
+            self._report(result=f"failed: {str(error) or 'interrupted'}")
 
     def begin(self, revision: int) -> None:
         """Have the cluster backed up at `revision` or later, before any key is overwritten.
 
-        Only warns if no backup can be requested.  Raises KeyRestoreFailed if the backup fails.
+        Raises KeyRestoreFailed if that is not possible.
         """
-        try:
+        if self._without_backup:
+            self._report(without_backup=True)
+            return
+        with _no_key_changed():
             self._back_up(revision)
-        except (OperationFailed, NoAnswer, Refused) as error:
-            raise KeyRestoreFailed(
-                f"no key was changed: {error}; to restore without a backup, add -without-backup"
-            ) from None
 
     def finish(self, changes: KeyChanges) -> None:
         """Add the result of the key restore to the scheduler's event history."""
         put = changes.created.count + changes.overwritten.count
-        self._announce(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
+        self._report(result=f"{counted(put, 'key')} put back, {changes.deleted.count} deleted")
 
     def _back_up(self, revision: int) -> None:
-        """Announce the key restore, and wait for a backup with `revision` if one can be taken."""
-        if self._without_backup:
-            self._announce(without_backup=True)
-            return
-        status = self._connection.get("status")
-        if blocker := _backup_blocker(status):
-            self._reporter.warning(f"warning: no backup is taken first: {blocker}")
-            self._announce(without_backup=True)
-            return
+        """Announce the key restore, and wait for a backup with `revision`."""
+        status = _status_with_backups(self._connection)
         # Unless told otherwise, the scheduler takes a backup after each announcement.  Retry if
         # that lacks `revision`, as on a lagging member.
         for _ in range(ATTEMPTS):
-            warning_on_failure = "no backup is taken first, and no event is recorded"
-            accepted = self._announce(warning_on_failure)
-            if not accepted:
-                return
+            self._announce()
             self._reporter.info("taking a backup before any key is changed")
             status = self._await_backup(status)
             newest = status["backups"]["newest"]
@@ -130,32 +120,46 @@ class Journal:
                 raise OperationFailed(f"no backup started within {BACKUP_START_SECONDS:g} s: {why}")
             time.sleep(POLL_SECONDS)
 
-    def _announce(self, consequence: str = "no event is recorded", **extra_fields: Any) -> bool:
-        """Send the key restore's details to the scheduler, and return whether it accepted them.
+    def _announce(self, **extra_fields: Any) -> None:
+        """Send the key restore's details to the scheduler."""
+        accepted = self._connection.submit("restore-keys", {**self._fields, **extra_fields})
+        self._request_id, self._announced = accepted.request_id, True
 
-        The first failure is a warning that names the `consequence`.  Nothing is sent after it.
-        """
-        if self._report_failed:
-            return False
-        if self._is_single_key:
-            extra_fields["exact"] = True
+    def _report(self, **extra_fields: Any) -> None:
+        """Add an entry to the history.  The first failure is a warning, and ends the reports."""
         try:
-            self._request_id = self._connection.submit(
-                "restore-keys", {**self._fields, **extra_fields}
-            ).request_id
+            if not self._report_failed:
+                self._announce(**extra_fields)
         except (BadUsage, NoAnswer, Refused) as error:
-            self._reporter.warning(f"warning: {consequence}: {error}")
+            self._reporter.warning(f"warning: no event is recorded: {error}")
             self._report_failed = True
-            return False
-        self._announced = True
-        return True
 
 
-def _backup_blocker(status: Document) -> str:
-    """Return why this cluster cannot be backed up at all, or "" if it can."""
+def check_undo_backup(connection: Connection) -> None:
+    """Raise KeyRestoreFailed if the backup before a key restore would be refused."""
+    with _no_key_changed():
+        _status_with_backups(connection)
+        if refused := connection.dry_run("backup", {})["refused"]:
+            raise Refused(refused)
+
+
+def _status_with_backups(connection: Connection) -> Document:
+    """Return the status.  Raises Refused if this cluster cannot be backed up at all."""
+    status: Document = connection.get("status")
     if not status.get("backups"):
-        return NO_TARGET
+        raise Refused(NO_TARGET)
     external = (status.get("outside") or {"members": ()})["members"]
     if all(member["name"] in external for member in status["members"]):
-        return "external members cannot be backed up"
-    return ""
+        raise Refused("external members cannot be backed up")
+    return status
+
+
+@contextmanager
+def _no_key_changed() -> Iterator[None]:
+    """Turn a failure of the undo backup into KeyRestoreFailed."""
+    try:
+        yield
+    except (BadUsage, OperationFailed, NoAnswer, Refused) as error:
+        raise KeyRestoreFailed(
+            f"no key was changed: {error}; to restore without a backup, add -without-backup"
+        ) from None

@@ -76,6 +76,10 @@ class KeyChanges:
     too_large: KeyNames
     """Keys that were skipped because they exceed etcd's request size limit."""
 
+    @property
+    def changed(self) -> bool:
+        return bool(self.created.count or self.overwritten.count or self.deleted.count)
+
 
 def key_changes(progress: Progress) -> dict[str, KeyNames]:
     """Convert the progress of a key restore into the fields of KeyChanges.

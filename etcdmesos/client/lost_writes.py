@@ -5,6 +5,7 @@ This process reads the former member's snapshot and writes to the cluster, as et
 
 import os
 import tempfile
+import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from copy import deepcopy
@@ -30,6 +31,7 @@ from etcdmesos.client.keys import (
     open_snapshot,
     progress_callback,
 )
+from etcdmesos.client.operation import POLL_SECONDS, deadline_after, timeout_error
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.snapshots import check_snapshot, local_snapshot, source_snapshot
 from etcdmesos.client.status import Document
@@ -68,12 +70,14 @@ def plan_lost_writes(
     skip_leased: bool | None = None,
     snapshot: str | Path = "",
     config: KeysConfig | None = None,
+    timeout: float | None = None,
 ) -> Iterator[LostWritesPlan]:
     """Fetch a former member's data, and yield a plan to recover its writes.
 
     The defaults are all keys, and the former member with the newest data.  `snapshot` is a copy of
-    its data on this machine.  `skip_leased` is on by default, except with `keys`.  Raises
-    NoLostWrites, or another EtcdMesosError.
+    its data on this machine.  `skip_leased` is on by default, except with `keys`.  `timeout`
+    limits the wait for data that is still being read or uploaded.  Raises NoLostWrites, or another
+    EtcdMesosError.
     """
     if isinstance(keys, str | bytes):
         raise BadUsage("keys is a single string: pass a list of keys")
@@ -81,6 +85,8 @@ def plan_lost_writes(
         raise BadUsage("set only one of keys and prefix")
     if snapshot and not member:
         raise BadUsage("-snapshot requires the name of the member that it came from")
+    if not snapshot:
+        _await_data(client, member, deadline_after(timeout))
     config, status = config or KeysConfig(), client.status()
     leftover = _choose_former_member(status.document.get("leftovers", []), member)
     cluster = key_client(status, config)
@@ -216,6 +222,23 @@ def _to_lost_write(lost: comparison.LostWrite) -> LostWrite:
         leased=entry is not None and entry.lease != 0,
         changed_since=lost.changed,
     )
+
+
+def _await_data(client: Client, member: str, deadline: float) -> None:
+    """Wait while the data of `member`, or of any former member, is being read or uploaded."""
+    reported = ""
+    while names := ", ".join(
+        former["member"]
+        for former in client.get("status").get("leftovers", ())
+        if former.get("preparing") and member in ("", former["member"])
+    ):
+        state = f"the data of {names} is being read and uploaded"
+        if time.monotonic() >= deadline:
+            raise timeout_error(state)
+        if names != reported:
+            client.connection.reporter.warning(f"waiting, because {state}")
+            reported = names
+        time.sleep(POLL_SECONDS)
 
 
 def _choose_former_member(leftovers: Sequence[Document], member: str) -> Document:

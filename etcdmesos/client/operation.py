@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from etcdmesos.client.connection import Connection
+from etcdmesos.client.connection import Accepted, Connection
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused, WaitTimeout
 from etcdmesos.client.outcomes import Outcome, Steps
 from etcdmesos.client.status import HEALTHY, Document, Status
@@ -19,13 +19,17 @@ ORDER_POLL_SECONDS = 0.5
 class Operation:
     """An operation that the scheduler has accepted.  It continues even if the caller exits."""
 
-    def __init__(self, message: str, wait_until: Callable[[float], str] | None = None) -> None:
+    def __init__(
+        self, accepted: Accepted, wait_until: Callable[[float], str] | None = None
+    ) -> None:
         """`wait_until` takes a deadline and returns the result.  Without it, the operation is
         already complete."""
-        self.message = message
+        self.message = accepted.message
         """The scheduler's response to the request."""
+        self.changed = bool(accepted.document.get("changed", True))
+        """False if what was requested was already done or in progress."""
         self._wait_until = wait_until
-        self._result = message
+        self._result = accepted.message
 
     def __repr__(self) -> str:
         return f"<Operation: {self.message}>"
@@ -42,12 +46,13 @@ class Operation:
         scheduler responds at first.  After the last two errors, you can wait again.
         """
         if self._wait_until is not None:
-            self._result = self._wait_until(_deadline(timeout))
+            self._result = self._wait_until(deadline_after(timeout))
             self._wait_until = None
         return self._result
 
 
-def _deadline(timeout: float | None) -> float:
+def deadline_after(timeout: float | None) -> float:
+    """Return the monotonic time at which a wait ends.  Without a timeout, it never does."""
     return math.inf if timeout is None else time.monotonic() + timeout
 
 
@@ -122,7 +127,7 @@ def _report_new_steps(connection: Connection, lines: Iterable[str], reported: se
 
 def await_healthy(connection: Connection, timeout: float | None) -> Status:
     """Poll until the cluster is healthy, and report each change.  Raises WaitTimeout."""
-    deadline, reported = _deadline(timeout), ""
+    deadline, reported = deadline_after(timeout), ""
     while True:
         try:
             status = Status(connection.get("status"))

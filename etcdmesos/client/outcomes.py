@@ -1,8 +1,8 @@
 """Recognizes the progress and the end of each operation in the statuses that follow its request.
 
 Normally the scheduler's history decides when an operation has ended (see `operation.poll_request`).
-The outcomes here are for a scheduler that has lost the request.  Only those of pause and move-out
-always apply, because they wait for something other than the end.
+The outcomes here are for a scheduler that has lost the request.  Only those of pause, revoke and
+move-out always apply, because they wait for something other than the end.
 
 An argument named `before` is the last status before the request.
 """
@@ -169,19 +169,15 @@ def restart_outcome(before: Document, name: str) -> Outcome:
     return outcome
 
 
-def rollout_outcome(members_differ: Callable[[], bool]) -> Outcome:
-    """Return a status check that waits for a rollout's end, and fails if members still differ."""
-
-    def outcome(status: Document) -> str | None:
-        if not _rollout_ended(status):
-            return None
-        if members_differ():
-            raise OperationFailed(
-                "an operator stopped the rollout: members still differ from the flags"
-            )
-        return "all members match the settings"
-
-    return outcome
+def rollout_outcome(status: Document) -> str | None:
+    """Return a success message once a rollout has ended.  Fails if members still differ."""
+    if not _rollout_ended(status):
+        return None
+    if status["rollout"] == "pending":
+        raise OperationFailed(
+            "an operator stopped the rollout: members still differ from the flags"
+        )
+    return "all members match the settings"
 
 
 def rollout_undo_outcome(status: Document) -> str | None:
@@ -242,6 +238,15 @@ def pause_outcome(seconds: float) -> Outcome:
         return None
 
     return outcome
+
+
+def revoke_outcome(status: Document) -> str | None:
+    """Return a success message once every running member has the list of revoked certificates."""
+    for finding in status["findings"]:
+        if finding["reason"] == "revocation_ignored":
+            raise OperationFailed(finding["text"])
+    is_done = not status["security"]["revocation_pending"]
+    return "all members reject new connections with that certificate" if is_done else None
 
 
 def reseed_outcome(before: Document) -> Outcome:

@@ -72,7 +72,7 @@ class Restore(Operation):
         self, connection: Connection, accepted: Accepted, before: Document, at: Moment | None = None
     ) -> None:
         """`before` is the status before the request, and `at` the moment to restore, if any."""
-        super().__init__(accepted.message, self._await_end)
+        super().__init__(accepted, self._await_end)
         self._request_id = accepted.request_id
         self._connection, self._before, self._at = connection, before, at
         self._restore_outcome = outcomes.restore_outcome(before)
@@ -138,7 +138,7 @@ def find_running_restore(connection: Connection, request: RestoreRequest) -> Res
             "etcd-mesos-ctl restore -wait"
         )
     message = f"following the restore from {running['source']}, which is already in progress"
-    return Restore(connection, Accepted(message), status)
+    return Restore(connection, Accepted(message, document={"changed": False}), status)
 
 
 def _matches(request: RestoreRequest, running: Document) -> bool:

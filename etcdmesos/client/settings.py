@@ -4,7 +4,7 @@ import json
 import time
 from contextlib import suppress
 
-from etcdmesos.client.connection import Connection
+from etcdmesos.client.connection import Accepted, Connection
 from etcdmesos.client.errors import AnswerLost, NoAnswer, Refused
 from etcdmesos.client.operation import Operation
 from etcdmesos.client.status import Document
@@ -20,11 +20,9 @@ class SettingsChange(Operation):
     """A change of the cluster's settings, which is complete."""
 
     def __init__(self, document: Document) -> None:
-        super().__init__(str(document["text"]))
+        super().__init__(Accepted(str(document["text"]), document=document))
         self.document = document
         """The scheduler's response."""
-        self.changed = bool(document["changed"])
-        """Whether anything has changed."""
         self.warnings: tuple[str, ...] = tuple(document.get("warnings", ()))
 
 
@@ -32,7 +30,7 @@ def preview_settings(connection: Connection, operation: str, fields: Document) -
     """Return the dry run of a request that has new settings.  This needs the token."""
     connection.require_token()
     query = {name: json.dumps(v) if name == "settings" else v for name, v in fields.items()}
-    return connection.dry_run(operation, query, with_token=True, seconds=CHECK_SECONDS)
+    return connection.dry_run(operation, query, seconds=CHECK_SECONDS)
 
 
 def change_settings(

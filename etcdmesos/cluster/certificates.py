@@ -14,6 +14,7 @@ from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.steps.revocations import add_revocations
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import (
     BadMessage,
@@ -45,8 +46,11 @@ def handle_certificate_request(context: Context) -> Context:
         lifetime=tls.lifetime,
         domain=tls.domain,
     )
+    context = add_revocations(context, request.revoked)
+    revoked = None if request.revoked is None else context.model.record.revoked
+    task_id, key = request.task_id, request.public_key
     return context.ask(
-        SignCertificate(task_id=request.task_id, public_key=request.public_key, contents=contents)
+        SignCertificate(task_id=task_id, public_key=key, contents=contents, revoked=revoked)
     )
 
 
@@ -102,6 +106,8 @@ def handle_certificate_signed(context: Context) -> Context:
         certificate=signed.certificate,
         authorities=signed.authorities,
         renew_after=max(MIN_RENEWAL_INTERVAL_SECONDS, valid_seconds * RENEW_AFTER_SHARE),
+        revoked=signed.revoked,
+        revocation_list=signed.revocation_list,
     )
     return context.emit(executor_message(member, command))
 

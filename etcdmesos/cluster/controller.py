@@ -81,6 +81,7 @@ from etcdmesos.cluster.rollout import running as rollout
 from etcdmesos.cluster.safety import origin
 from etcdmesos.cluster.safety.operations import Operation, in_progress, operation_blocker
 from etcdmesos.cluster.state import events
+from etcdmesos.cluster.state.commands import AnswerOperator
 from etcdmesos.cluster.state.model import Context, Leadership, Model
 from etcdmesos.cluster.state.phases import Phase
 from etcdmesos.cluster.state.record import Record
@@ -91,6 +92,7 @@ from etcdmesos.statemachine import controller
 from etcdmesos.statemachine.controller import functions_defined_in
 from etcdmesos.statemachine.definition import Definition, read
 from etcdmesos.statemachine.step import Exit, RecordLoaded, Step
+from etcdmesos.statemachine.triggers import event_name
 
 # The chart refers to the following conditions by name.
 
@@ -336,6 +338,12 @@ class Controller(controller.Controller[Context, Model, Record]):
             # Without a leader election, this scheduler leads from the start.
             leadership=Leadership(held=not settings.elected),
         )
+
+    def answer(self, model: Model, request: events.OperatorAsked, now: float) -> AnswerOperator:
+        """Return the answer that `request` would get.  Nothing is saved or sent."""
+        context = self._create_context(model, request, now)
+        fired = self.chart.fire(model.phase, event_name(type(request)), context)
+        return next(c for c in fired.context.commands if isinstance(c, AnswerOperator))
 
     def _build_step(self, before: Model, context: Context) -> Step[Model, Record]:
         """Build the step's result.  A record that must be saved gets the next sequence number."""

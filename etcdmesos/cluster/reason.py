@@ -554,6 +554,9 @@ class Code(enum.Enum):
     CERTIFICATE_NOT_RENEWED = (
         "the certificate of {members} has not been renewed, and is valid only until {until}"
     )
+    REVOCATION_IGNORED = (
+        "revoked certificates are not rejected by {members}: run etcd-mesos-ctl rollout start"
+    )
     MEMBER_EXPIRED = "{member} uses a certificate that expired at {until}"
     CLIENTS_LOCKED_OUT = "clients cannot connect, because the members' certificates have expired"
     RENEWING_CERTIFICATE = "trying to renew the certificate of {member} without a restart"
@@ -940,9 +943,9 @@ class Code(enum.Enum):
     BACKUP_SOUND = "{backup} at revision {revision} passed verification"
     WAITING_FOR_FETCH = "waiting for {member} to fetch {backup} at revision {revision}[ ({said})]"
     WAITING_FOR_RESTORED = "waiting for {member} to serve {backup} at revision {revision}"
-    SET_BACK_SOON = "about to roll the cluster back to {source}"
+    SET_BACK_SOON = "about to restore {source} over the running cluster"
     BACKING_UP_FIRST = "taking an undo backup before the restore"
-    SETTING_BACK = "rolling the cluster back to {backup} at revision {revision}"
+    SETTING_BACK = "restoring {backup} at revision {revision} over the running cluster"
     RESTORE_GIVEN_UP = (
         "the restore from {source} was abandoned: {said}; run etcd-mesos-ctl restore to retry or "
         "to choose another backup (with -at=end, to include its change log)"

@@ -17,9 +17,12 @@ REFUSE = "refuse"
 """The name of the chart's action in the transitions that refuse a request."""
 
 
-def reply_accepted(context: Context, text: str, **details: Any) -> Context:
-    """Answer that the request is accepted.  The answer is sent after the record is saved."""
-    number = event_of(context, OperatorAsked).number
+def reply_accepted(context: Context, text: str, *, changed: bool = True, **details: Any) -> Context:
+    """Answer that the request is accepted.  The answer is sent after the record is saved.
+
+    `changed` is False if what the request asks for is already done or in progress.
+    """
+    number, details = event_of(context, OperatorAsked).number, {"changed": changed, **details}
     return context.emit(AnswerOperator(number=number, accepted=True, text=text, details=details))
 
 

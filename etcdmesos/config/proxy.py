@@ -15,6 +15,7 @@ from etcdmesos.adapters.locator.cluster_finder import ProxyFinder, admin_address
 from etcdmesos.adapters.locator.memory_file import MemoryFile
 from etcdmesos.adapters.mesos.master_detection import MasterDetector
 from etcdmesos.adapters.processes import programs
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.certificates.contents import etcd_can_read_pem, members_name
 from etcdmesos.config.master import MasterAccess, MasterConfig
 from etcdmesos.config.secrets import permission_warnings
@@ -136,7 +137,7 @@ def read_tls_files(config: ProxyConfig) -> ClientFiles | None:
 def _check_etcd_can_read(flag: str, path: str) -> None:
     """Raise BadUsage for a file that would make etcd's proxy crash at every start."""
     try:
-        is_readable = etcd_can_read_pem(Path(path).read_bytes(), authorities=flag == "ca-cert")
+        is_readable = etcd_can_read_pem(read_small_file(path), authorities=flag == "ca-cert")
     except OSError as error:
         raise BadUsage(f"-{flag}-file={path}: {error.strerror}") from None
     if not is_readable:

@@ -93,6 +93,7 @@ class SchedulerSetup:
         tls, authority = settings.tls, self.certificates.authority
         if tls is not None and authority is not None:
             tls = evolve(tls, authorities=authority.fingerprints, until=authority.chain_until)
+            tls = evolve(tls, serials=authority.serials)
         return evolve(
             settings,
             artifacts=artifacts,

@@ -1,7 +1,10 @@
 """Creates the folder that has everything for the schedulers and proxies of one cluster."""
 
+import hashlib
+import json
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -9,6 +12,7 @@ from attrs import fields_dict, frozen
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.targets.directory import nearest_existing
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.certificates.contents import CLIENT_LIFETIME, client_contents
 from etcdmesos.config.master import MasterConfig
 from etcdmesos.config.proxy import ProxyConfig
@@ -53,9 +57,13 @@ class ClusterFolder:
     restore_also_needs: str
     """What a restore at another site needs besides `files`, or ""."""
     proxy_valid_until: float
+    is_new: bool
+    """False if an earlier run with the same flags has written the folder."""
 
 
-def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) -> ClusterFolder:
+def create(
+    folder: Path, user_flags: FlagTexts, account: Account, parse: Parse, *, dry_run: bool = False
+) -> ClusterFolder:
     """Write a new cluster's configs, secrets and systemd units into `folder`, all or nothing.
 
     `user_flags` has the flags that the operator has set, with absolute paths.  Raises BadUsage.
@@ -64,7 +72,12 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
     if not str(folder).isprintable():
         raise BadUsage(f"{str(folder)!r} has characters that systemd rejects: choose another name")
     planned = plan(folder, user_flags, parse(with_defaults(user_flags)), account, now)
-    with all_or_nothing(account) as new_files:
+    # The stamp identifies the flags, even after the operator has edited the settings.
+    digest = hashlib.sha256(json.dumps([user_flags, account.name], sort_keys=True).encode())
+    stamp, exists = f"# init knows its flags again by this line: {digest.hexdigest()[:16]}", False
+    with suppress(OSError):
+        exists = stamp.encode() in read_small_file(str(folder / "scheduler.yaml"))
+    with all_or_nothing(account, dry_run=dry_run, exist=exists) as new_files:
         new_files.create_folder(folder)
         setup = _write_secrets(new_files, folder, planned, user_flags, parse)
         name, authority = setup.config.cluster_name, setup.certificates.authority
@@ -86,8 +99,9 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
             new_files.create_file(path, unit.encode())
         # This file is the last, so that no scheduler can start from an unfinished folder.
         text = config_text(scheduler.program.name, SCHEDULER, settings)
-        new_files.create_file(scheduler.config_path, text.encode())
-        _give_access(new_files, account, scheduler)
+        new_files.create_file(scheduler.config_path, f"{text}\n{stamp}\n".encode())
+        if not exists:
+            _give_access(new_files, account, scheduler)
     proxy_files = (str(value) for flag, value in proxy_settings.items() if flag.endswith("-file"))
     return ClusterFolder(
         path=folder,
@@ -102,6 +116,7 @@ def create(folder: Path, user_flags: FlagTexts, account: Account, parse: Parse) 
         },
         restore_also_needs=_restore_also_needs(setup.config),
         proxy_valid_until=min(now + CLIENT_LIFETIME, authority.chain_until),
+        is_new=not exists,
     )
 
 
@@ -120,11 +135,12 @@ def _write_secrets(
     new_files: NewFiles, folder: Path, planned: Plan, user_flags: FlagTexts, parse: Parse
 ) -> SchedulerSetup:
     """Write the token, keys and certificates, and read them back as the scheduler will."""
-    paths = {flag: str(folder / file_name(flag)) for flag in planned.files}
+    paths = {}
     for flag, content in planned.files.items():
         # The file with an operator's certificate may also contain its key.
         public = flag == "ca-cert-file" and flag not in user_flags
-        new_files.create_file(Path(paths[flag]), content, private=not public)
+        path = new_files.create_file(folder / file_name(flag), content, private=not public)
+        paths[flag] = str(path)
     try:
         # The key that -restore-policy=auto requires is added later, by `_public_keys`.
         return SchedulerSetup.read(parse({**planned.settings, **paths, "restore-policy": "manual"}))
@@ -186,6 +202,7 @@ def _give_access(new_files: NewFiles, account: Account, scheduler: Service) -> N
             )
 
     require("read", scheduler.config_path)
+    require("run", nearest_existing(scheduler.folder))  # a dry run has no file to read
     require("run", scheduler.program)
     for folder in scheduler.writable_folders:
         if not account.can("write", nearest_existing(folder)):

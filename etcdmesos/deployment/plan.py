@@ -12,6 +12,7 @@ from etcdmesos.adapters.admin_tokens import new_token
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.certificates.authority import new_authority
 from etcdmesos.adapters.processes.programs import etcd_version
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.certificates.contents import CA_LIFETIME, CLOCK_SKEW_SECONDS
 from etcdmesos.config.default_places import default_record_url
 from etcdmesos.config.master import framework_name, master_hosts, zookeeper_url
@@ -145,6 +146,6 @@ def _read_user_files(user_flags: FlagTexts) -> Iterator[tuple[str, bytes]]:
         if flag.endswith("-file") and isinstance(path, str):
             reject_private_key(flag, path, "use the path of a file that contains it")
             try:
-                yield flag, Path(path).read_bytes()
+                yield flag, read_small_file(path)
             except OSError as error:
                 raise BadUsage(f"-{flag}={path}: {error.strerror}") from None

@@ -10,6 +10,7 @@ from typing import Literal, Self
 from attrs import frozen
 
 from etcdmesos.adapters.http.listen_socket import listen_ip_address
+from etcdmesos.adapters.os_errors import require_writable
 from etcdmesos.adapters.stores.file import directory_of
 from etcdmesos.config.programs import program_folder
 from etcdmesos.config.proxy import listen_address
@@ -90,7 +91,7 @@ class Service:
             command, cluster=self.cluster, user=user, configured=self.settings, written=written
         )
 
-    def update_units(self) -> dict[Path, Change]:
+    def update_units(self, *, dry_run: bool = False) -> dict[Path, Change]:
         """Write the units, and remove a socket unit that is no longer needed.  Raises BadUsage."""
         try:
             # Keep the user that the existing unit runs as.
@@ -98,7 +99,7 @@ class Service:
             units = self.units(users[-1] if users else Account.for_services().name)
             if self.socket_path.exists():
                 units.setdefault(self.socket_path, "")
-            return {path: _replace_unit(path, text) for path, text in units.items()}
+            return {path: _replace_unit(path, units[path], dry_run=dry_run) for path in units}
         except OSError as error:
             path = error.filename or self.unit_path
             raise BadUsage(f"cannot write {path}: {error.strerror}") from None
@@ -108,11 +109,15 @@ def _read_unit(path: Path) -> str:
     return path.read_text(errors="replace") if path.exists() else ""
 
 
-def _replace_unit(path: Path, text: str) -> Change:
+def _replace_unit(path: Path, text: str, *, dry_run: bool) -> Change:
     """Write a unit, or remove it if `text` is empty.  Keep a different previous one as UNIT.old."""
     previous = _read_unit(path)
     if text == previous:
         return "unchanged"
+    change: Change = ("updated" if text else "removed") if previous else "created"
+    if dry_run:
+        require_writable(path.parent)
+        return change
     if previous:
         old = Path(f"{path}.old")
         shutil.copy(path, old)
@@ -124,9 +129,7 @@ def _replace_unit(path: Path, text: str) -> Change:
     else:
         path.unlink()
     sync_if_possible(path.parent)
-    if not previous:
-        return "created"
-    return "updated" if text else "removed"
+    return change
 
 
 def _socket_address(settings: FlagTexts) -> str:

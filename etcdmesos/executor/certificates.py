@@ -6,6 +6,7 @@ request until it gets an answer.
 """
 
 from etcdmesos.etcd.failures import FailureKind, failure_kind
+from etcdmesos.etcd.options import option_name
 from etcdmesos.executor.commands import (
     InstallCertificate,
     MakeKey,
@@ -27,6 +28,8 @@ from etcdmesos.statemachine.context import event_of
 TLS_FOLDER = "tls"
 CERTIFICATE_FILE = f"{TLS_FOLDER}/member.crt"
 CA_FILE = f"{TLS_FOLDER}/ca.crt"
+REVOCATION_FILE = f"{TLS_FOLDER}/clients.crl"
+_REVOCATION_OPTION = "client-crl-file"
 
 RENEWAL_RETRY_SHARE = 0.05
 """An unanswered renewal is repeated after this share of `renew_after`, within these limits."""
@@ -42,6 +45,12 @@ def uses_tls(model: Model) -> bool:
 def lacks_certificate(model: Model) -> bool:
     """Return whether etcd cannot start because it needs a certificate and has none yet."""
     return uses_tls(model) and not model.certificate.installed
+
+
+def revocation_arguments(model: Model) -> tuple[str, ...]:
+    """Return etcd's option for the revocation list, if installed.  A missing file rejects all."""
+    has_list = model.certificate.revoked is not None
+    return (f"--{_REVOCATION_OPTION}={REVOCATION_FILE}",) if has_list else ()
 
 
 def handle_key_made(context: Context) -> Context:
@@ -72,6 +81,7 @@ def report_expiry(context: Context) -> Context:
         expiry=event.expiry,
         clock=event.clock,
         rejected_epoch=model.certificate.rejected_epoch,
+        revoked=model.certificate.revoked,
     )
     return context.emit(SendMessage(data=encode(report)))
 
@@ -91,6 +101,8 @@ def plan_certificate(context: Context) -> Context:
             authorities=state.to_install.authorities,
             authorities_file=CA_FILE,
             server_name=model.spec.members_name,
+            revocation_list=state.to_install.revocation_list,
+            revocation_file=REVOCATION_FILE,
         )
         return context.ask(install)
     # Reading the expiry leads to a CertificateReport.  The scheduler takes that report as proof
@@ -111,8 +123,13 @@ def _request_certificate_when_due(context: Context) -> Context:
         return context.ask(MakeKey())
     if not model.link.subscribed:
         return context
+    assert model.spec is not None
+    has_operators_list = _REVOCATION_OPTION in map(option_name, model.spec.options)
     request = CertificateRequest(
-        task_id=model.task.id, epoch=model.record.epoch, public_key=state.public_key
+        task_id=model.task.id,
+        epoch=model.record.epoch,
+        public_key=state.public_key,
+        revoked=None if has_operators_list else state.revoked or (),
     )
     retry_at = context.now + state.retry_seconds
     context = context.with_certificate(request_at=retry_at).wake_by(retry_at)
@@ -143,5 +160,8 @@ def handle_install_result(context: Context, error: str) -> Context:
     )
     verb = "renewed" if state.installed else "installed"
     return context.with_certificate(
-        installed=True, request_at=context.now + received.renew_after, retry_seconds=retry_seconds
+        installed=True,
+        request_at=context.now + received.renew_after,
+        retry_seconds=retry_seconds,
+        revoked=received.revoked,
     ).update(log_message=f"{verb} the member's certificate")

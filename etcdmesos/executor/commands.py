@@ -76,6 +76,9 @@ class InstallCertificate(Paced):
     authorities_file: str
     server_name: str
     """The name that is in the certificates of all members."""
+    revocation_list: str = field(default="", repr=False)
+    """In base64, or "" for none."""
+    revocation_file: str = ""
 
 
 @frozen(kw_only=True)

@@ -109,6 +109,8 @@ class Certificate:
     rejected_epoch: int = 0
     """The epoch of the last NewCertificate if the loaded CAs did not verify it, and otherwise 0."""
     report_due: bool = False
+    revoked: tuple[str, ...] | None = None
+    """The serial numbers in the installed revocation list, or None if there is none."""
 
 
 @frozen(kw_only=True)

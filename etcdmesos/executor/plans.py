@@ -11,7 +11,12 @@ from etcdmesos.etcd.disk_budget import DEFAULT_KEPT_LOG_FILES, RECENT_LOG_SHARE,
 from etcdmesos.etcd.members import etcd_tls_options
 from etcdmesos.etcd.versions import option_arguments, option_name
 from etcdmesos.executor import commands as c
-from etcdmesos.executor.certificates import CA_FILE, CERTIFICATE_FILE, lacks_certificate
+from etcdmesos.executor.certificates import (
+    CA_FILE,
+    CERTIFICATE_FILE,
+    lacks_certificate,
+    revocation_arguments,
+)
 from etcdmesos.executor.model import Context, Process
 from etcdmesos.executor.settings import PEER_WAIT_SECONDS
 from etcdmesos.protocol.member_spec import MemberSpec
@@ -54,7 +59,8 @@ def plan_start(context: Context) -> Context:
     return context.with_etcd(process=Process.ASKED, run=run).emit(
         c.StartEtcd(
             run=run,
-            arguments=command_line(
+            arguments=revocation_arguments(model)
+            + command_line(
                 model.spec,
                 model.data_directory,
                 key_file=model.certificate.key_file,

@@ -112,14 +112,14 @@ def test_invalid_backup_flags_are_refused_without_showing_secrets(
 )
 def test_invalid_backup_and_restore_commands_are_refused(arguments: list[str], error: str) -> None:
     with pytest.raises(BadUsage) as caught:
-        ctl.run(arguments, {})
+        ctl.run(arguments, {"ETCD_MESOS_YES": "true"})
     assert error in str(caught.value)
 
 
 @pytest.mark.parametrize("command", ["backup now", "restore -over-living", "release etcd-2"])
 def test_backup_and_restore_commands_need_the_token(command: str) -> None:
     with scheduler() as active, pytest.raises(BadUsage, match="this command needs the token"):
-        ctl.run([*command.split(), f"-admin={active.address}"], {})
+        ctl.run([*command.split(), f"-admin={active.address}"], {"ETCD_MESOS_YES": "true"})
 
 
 def test_verify_asks_for_the_backup_url_if_no_scheduler_responds() -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.key_restore import plan_key_restore
 from etcdmesos.client.keys import KeysConfig
 from etcdmesos.client.lost_writes import plan_lost_writes
@@ -60,20 +61,23 @@ def client(etcd_site):
 
 @manual.both_versions
 def test_the_manuals_example_code_restores_the_keys_under_a_prefix(
-    released, etcd_site, client, capsys, caplog
+    released, etcd_site, client, capsys
 ):
     """The snapshot has /orders/1, /orders/2 and /other as "old", and etcd has only /orders/2.
 
     The example in docs/library/client.md restores /orders/, and prints the created and the
-    overwritten keys.  The client has no token, so no backup is taken first.
+    overwritten keys.  This scheduler takes no backups, so the example needs the changelog's step.
     """
     example = manual.examples(released)["restore_keys"]
     example = example.replace("/backups/monday.db", str(etcd_site.snapshot))
+    with pytest.raises(KeyRestoreFailed, match="no key was changed"):
+        manual.run(example, client=client)
+    assert etcd_site.contents() == KEYS_BEFORE_RESTORE
+    example = example.replace("apply()", "apply(without_backup=True)")
     result = manual.run(example, client=client)["result"]
     assert capsys.readouterr() == ("(b'/orders/1',) (b'/orders/2',)\n", "")
     assert etcd_site.contents() == {"/orders/1": "old", "/orders/2": "old"}
     assert result.backup_before is None
-    assert "no backup is taken first" in caplog.text
 
 
 @manual.both_versions
@@ -106,7 +110,8 @@ def test_a_lock_comes_back_only_if_it_is_named(etcd_site, client, tmp_path, sour
             options |= {"keys": key and [key], "snapshot": snapshot, "overwrite": True}
             planning = plan_lost_writes(client, "old", **options)
         with planning as plan:
-            return plan.apply().skipped_leased.first, set(etcd_site.contents())
+            result = plan.apply(**({"without_backup": True} if source == "backup" else {}))
+            return result.skipped_leased.first, set(etcd_site.contents())
 
     assert restore() == ((b"/jobs/lock",), {"/jobs/config"})
     assert restore("/jobs/lock") == ((), {"/jobs/lock"})

@@ -160,9 +160,10 @@ def test_a_dry_run_needs_few_connections_and_round_trips(site, link, command):
 
 @pytest.mark.parametrize("command", ["restore", "lost-writes"])
 def test_transactions_share_connections_and_round_trips(site, link, command):
+    options = {"without_backup": True} if command == "restore" else {}
     """One transaction at a time would add 64 round trips."""
     with site.plan(command, link.url) as plan:
-        assert plan.apply().overwritten.count == len(KEYS)
+        assert plan.apply(**options).overwritten.count == len(KEYS)
         assert len(link.connections) <= 18
         assert link.round_trips <= 40
         assert not plan.dry_run().overwritten
@@ -193,7 +194,7 @@ def test_connections_are_kept_with_tls(site, link, tmp_path):
 
 def test_connections_that_the_member_has_closed_fail_no_command(site, link):
     with site.plan("restore", link.url) as plan:
-        result = plan.apply(on_progress=lambda *_: link.close_connections())
+        result = plan.apply(without_backup=True, on_progress=lambda *_: link.close_connections())
     assert result.overwritten.count == len(KEYS)
 
 
@@ -208,7 +209,7 @@ def test_a_lost_response_loses_no_key_and_writes_none_twice(site, link, request_
     before = versions()
     link.cut_after, link.QUIET_SECONDS = request_part, 0.001
     with site.plan("restore", link.url) as plan:
-        assert plan.apply().overwritten.count == len(KEYS)
+        assert plan.apply(without_backup=True).overwritten.count == len(KEYS)
     assert not link.cut_after
     assert versions() == [version + 1 for version in before]
 

@@ -17,6 +17,7 @@ from typing import Any
 
 from attrs import evolve, fields_dict
 
+from etcdmesos.adapters.admin.operations import OPERATIONS
 from etcdmesos.change_log.model import FollowerCommand, OpenLog, ReadChanges
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.setting_values import as_texts, values_in_effect
@@ -25,7 +26,6 @@ from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.rebuild import dry_run_of_rebuild
 from etcdmesos.cluster.requests.release import dry_run_of_release
 from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
-from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
 from etcdmesos.cluster.requests.uninstall import dry_run_of_uninstall
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
@@ -632,9 +632,11 @@ class Stage(
         The actions are `start` (the default), `pause`, `resume`, `stop` and `undo`.
         """
         assert self.model is not None
-        for line in rollout_dry_run(self.model, self.now)["lines"]:
-            self.emit(f"dry run: {line}")
         request = e.RolloutAsked(number=1, action=action, without_backup=bool(without_backup))
+        operation = next(operation for operation in OPERATIONS if operation.name == "rollout")
+        start = evolve(request, action="start")
+        for line in operation.dry_run(self.model, self.now, start)["lines"]:
+            self.emit(f"dry run: {line}")
         self.feed(request, " ".join(filter(None, (action, without_backup))))
 
     def do_resize(self, size: str) -> None:

@@ -490,6 +490,7 @@ def sample_events(model: Model) -> Iterator[Event]:
     yield e.DefragAsked(number=1)
     yield e.PauseAsked(number=1, seconds=60, reason="switches")
     yield e.ResumeAsked(number=1)
+    yield e.RevokeAsked(number=1, serial="abc")
     yield e.AcknowledgeAsked(number=1)
     yield e.AcknowledgeAsked(number=1, finding="backup_target")
     for action in ("start", "pause", "resume", "stop", "nonsense"):
@@ -674,7 +675,7 @@ ANY_EVENT = st.deferred(
 REPEATABLE_COMMANDS = (
     *(c.Acknowledge, c.AnswerOperator, c.Decline, c.Kill, c.Reconcile, c.SendMessage, c.Shutdown),
     *(c.AbandonBackup, c.ReadLastWords, c.Revive, c.SignCertificate, c.Suppress),
-    *(c.AcceptInverseOffers, c.ListSandbox, c.UnpublishSnapshot),
+    *(c.AcceptInverseOffers, c.AcknowledgeOperation, c.ListSandbox, c.UnpublishSnapshot),
 )
 """Commands that may repeat, on a timer or in response to a repeated event."""
 

@@ -52,16 +52,16 @@ RESEEDING = [
     "reseeding: compare the survivors' data",
     "reseeding: stop the survivors",
     "reseeding: start a new cluster from etcd-5",
-    "replacing a member: find an agent",
-    "replacing a member: add etcd-6 as a learner",
+    "reseeding: find an agent",
+    "reseeding: add etcd-6 as a learner",
 ]
 RESTORING = [
     "restoring a backup: check the backup",
     "restoring a backup: find an agent",
     "restoring a backup: fetch the backup there",
     "restoring a backup: start a new cluster from it",
-    "replacing a member: find an agent",
-    "replacing a member: add etcd-5 as a learner",
+    "restoring a backup: find an agent",
+    "restoring a backup: add etcd-5 as a learner",
 ]
 
 

@@ -195,7 +195,7 @@ def test_ctl_finds_the_token_on_the_schedulers_machine(config, listen, host):
     with Scheduler(config) as scheduler:
         until(lambda: stats(address_of(scheduler))["role"] == "leader", "it is active")
         with pytest.raises(Refused) as refusal:
-            ctl.run([f"-admin={host}:{config.admin_port}", "reseed"], {})
+            ctl.run([f"-admin={host}:{config.admin_port}", "reseed", "-yes"], {})
     assert "token" not in str(refusal.value).lower().replace("ctl_finds_the_token", "")
 
 
@@ -203,7 +203,7 @@ def test_ctl_does_not_replace_a_token_file_that_is_missing(config, tmp_path):
     """The command may be meant for a trial cluster that has ended."""
     environment = {"ETCD_MESOS_TOKEN_FILE": str(tmp_path / "gone")}
     with Scheduler(config) as scheduler, pytest.raises(BadUsage, match="gone: No such file"):
-        ctl.run([f"-admin={address_of(scheduler)}", "reseed"], environment)
+        ctl.run([f"-admin={address_of(scheduler)}", "reseed", "-yes"], environment)
 
 
 @contextmanager
@@ -235,7 +235,7 @@ def test_the_token_goes_to_no_other_scheduler_that_names_its_file(config, tmp_pa
         for path in (token_file(scheduler), tmp_path / "pipe", tmp_path / "missing"):
             with server_that_names(path) as (admin, received):
                 with pytest.raises(BadUsage, match=f"needs the token.* is in {path} on elsewhere$"):
-                    ctl.run([f"-admin={admin}", "reseed"], {})
+                    ctl.run([f"-admin={admin}", "reseed", "-yes"], {})
                 with Client(ClientConfig(admin=admin)) as client:
                     client.get("record", with_token=True)
             assert received == []

@@ -150,7 +150,7 @@ def test_init_fails_and_writes_nothing_if_one_of_its_files_already_exists(tmp_pa
     else:
         (tmp_path / name).write_text("mine")
     before = folder_contents(tmp_path)
-    with pytest.raises(BadUsage, match=f"{name} exists, and init overwrites nothing"):
+    with pytest.raises(BadUsage, match=f"{name} exists, and is never overwritten"):
         init(tmp_path, *INIT_FLAGS)
     assert folder_contents(tmp_path) == before
 

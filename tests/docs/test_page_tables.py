@@ -111,9 +111,9 @@ def test_every_option_of_the_simulation_is_listed_with_its_default():
 
 def test_regenerating_the_api_page_removes_a_stale_operation_and_keeps_the_rest(tmp_path):
     current = (ROOT / "docs/reference/http-api.md").read_text()
-    header = "| dry run |\n|---|---|---|---|\n"
+    header = "| parameters |\n|---|---|---|\n"
     assert header in current
-    (tmp_path / "api.md").write_text(current.replace(header, f"{header}| `gone` | | | yes |\n"))
+    (tmp_path / "api.md").write_text(current.replace(header, f"{header}| `gone` | | |\n"))
     assert http_api.page(tmp_path / "api.md") == current
 
 

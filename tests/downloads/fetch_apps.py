@@ -10,6 +10,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from debian import apt_blocker, set_up_private_apt, unpack, with_dependencies
@@ -18,6 +19,7 @@ from steps import CACHE, ROOT, BuildError, print_stderr, run
 # Resolved, because the scripts in an environment contain its path.
 APPS = (CACHE / "apps").resolve()
 PATRONI_LOCK = Path(__file__).with_name("patroni.lock")
+ANSIBLE_LOCK = Path(__file__).with_name("ansible.lock")
 HDFS_LOCK = Path(__file__).with_name("hdfs.lock")
 GO_CLIENT = ROOT / "tests" / "apps" / "go_client" / "main.go"
 GO_SUITE = "trixie"
@@ -75,17 +77,19 @@ def from_conda_forge(program: str, package: str) -> Path:
     return ensure_installed(program, package, install)
 
 
-def install_patroni(folder: Path) -> None:
-    """Install Patroni into a new virtual environment.  To regenerate patroni.lock:
+def install_locked(lock: Path, folder: Path) -> None:
+    """Install a lock file's packages into a new virtual environment.  To regenerate the file:
 
     printf 'patroni[etcd3,psycopg2-binary]\\n' | uv pip compile --upgrade --universal \\
         --python-version 3.15 --generate-hashes --no-emit-index-url --no-header - \\
         --output-file patroni.lock
+
+    ansible.lock is made in the same way, from `ansible-core`.
     """
-    print_stderr("apps: installing Patroni from PyPI")
+    print_stderr(f"apps: installing {lock.stem} from PyPI")
     run([sys.executable, "-m", "venv", str(folder)])
     pip = [str(folder / "bin" / "python"), "-m", "pip", "--disable-pip-version-check", "install"]
-    run([*pip, "-qq", "--no-deps", "--use-pep517", "--require-hashes", "-r", str(PATRONI_LOCK)])
+    run([*pip, "-qq", "--no-deps", "--use-pep517", "--require-hashes", "-r", str(lock)])
 
 
 def install_hdfs(folder: Path) -> None:
@@ -172,7 +176,14 @@ def kubernetes() -> Path:
 def patroni() -> Path:
     """Return the folder of Patroni's programs, installing them if needed."""
     folder = find_folder_on_path("patroni", "patronictl")
-    return folder or ensure_installed("patroni", PATRONI_LOCK.read_text(), install_patroni)
+    install = partial(install_locked, PATRONI_LOCK)
+    return folder or ensure_installed("patroni", PATRONI_LOCK.read_text(), install)
+
+
+def ansible() -> Path:
+    """Return the folder of Ansible's programs, installing them if needed."""
+    install = partial(install_locked, ANSIBLE_LOCK)
+    return ensure_installed("ansible", ANSIBLE_LOCK.read_text(), install)
 
 
 def postgresql() -> Path:
@@ -182,6 +193,7 @@ def postgresql() -> Path:
 
 
 FETCHERS = {
+    "ansible": ansible,
     "go-client": go_client,
     "hdfs": hdfs,
     "kubernetes": kubernetes,

@@ -22,8 +22,8 @@ CTL = BIN / "etcd-mesos-ctl"
 
 
 def execute(*command: str | Path, seconds: float = LIMIT) -> subprocess.CompletedProcess[str]:
-    """Run the command once, whatever its exit status."""
-    env = {"PATH": os.environ["PATH"], "ETCDCTL_API": "3"}
+    """Run the command once, whatever its exit status.  It has the operator's consent."""
+    env = {"PATH": os.environ["PATH"], "ETCDCTL_API": "3", "ETCD_MESOS_YES": "true"}
     return subprocess.run(
         command, capture_output=True, text=True, timeout=seconds, env=env, check=False
     )

@@ -11,6 +11,7 @@ import pytest
 
 from tests.alerts.prometheus import Job, assert_alerts
 from tests.end_to_end.clusters import RealCluster
+from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.credentials import CHEAP_LOGINS, Certificates, user_flag
 from tests.end_to_end.load import mixed_load_writer
 from tests.end_to_end.schedulers import SESSION_FLAG, Stand, running_stand
@@ -125,7 +126,7 @@ def test_a_read_only_cluster_is_restored_elsewhere_without_data_loss(
         with mixed_load_writer(old) as writer, expiring_leases(old):
             writer.wait_for(100)
             until(
-                lambda: not old.ctl_json("close", "-dry-run")["refused"],
+                lambda: execute(CTL, *old.scheduler.access, "close", "-dry-run").returncode == 0,
                 "the cluster can be closed",
             )
             closure = old.ctl_json("close")

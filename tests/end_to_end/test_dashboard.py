@@ -86,6 +86,9 @@ def test_the_dashboard_restores_the_cluster_to_a_time_picked_on_the_timeline(tmp
         window.fill("#action [type=password]", (tmp_path / "run/admin-token").read_text())
         window.press("Restore to a point in time")
         window.wait(ELEMENT_SHOWS.format("dialog"), "review the leased keys, then confirm again")
+        window.wait(
+            ELEMENT_SHOWS.format("dialog"), "is restored, and all later writes are discarded"
+        )
         assert window.texts(".leases code") == ["/key<b>lock</b>"]
         window.press("Restore to a point in time")
         window.wait("document.querySelector('.answer.bad')?.innerText.includes('would change')")

@@ -85,7 +85,8 @@ def assert_custom_target_is_usable(cluster, folder):
     name = cluster.back_up()
     assert name in cluster.ctl("backup", "list")
     cluster.etcdctl("del", "owner")
-    client = Client(ClientConfig(admin=cluster.scheduler.admin))
+    scheduler = cluster.scheduler
+    client = Client(ClientConfig(admin=scheduler.admin, token_file=scheduler.token_file))
     config = KeysConfig(backup_target=DirectoryTarget(folder))
     with plan_key_restore(client, key="owner", config=config) as plan:
         assert plan.apply().created.first == (b"owner",)

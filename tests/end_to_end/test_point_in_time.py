@@ -43,7 +43,7 @@ def test_an_accidental_change_is_found_in_the_change_log_and_undone(tmp_path: Pa
         # Points in time that the change log does not cover are rejected.
         for dry_run in ((), ("-dry-run",)):
             output = cluster.ctl("restore", "-over-living", "-at", "-1h", *dry_run, status=1)
-            assert "the change log covers" in output or "would not be restored" in output
+            assert "the change log covers" in output
         assert "the change log covers" in cluster.ctl(
             "restore", "-over-living", "-at=9999", status=1
         )

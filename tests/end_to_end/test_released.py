@@ -89,7 +89,12 @@ def test_a_running_cluster_of_the_last_release_is_upgraded_without_an_outage(tmp
                     "etcd-3: executor",
                 ]
 
+                assert "not rejected by etcd-2, etcd-3" in cluster.ctl(
+                    "revoke", "abc", "-wait", status=1
+                )
+
                 cluster.ctl("rollout", "start", "-wait", seconds=600)
+                cluster.ctl("revoke", "abc", "-wait")
                 assert cluster.wait_until_healthy()["cluster_id"] == cluster_id
                 assert set(cluster.etcd_pids().values()).isdisjoint(old_etcds.values())
                 assert rollout_state(cluster) == "none"

@@ -43,7 +43,7 @@ def test_losing_two_of_three_members_reseeds_from_the_survivor(
     with running_cluster(tmp_path, QUICK_RESEED, version=version) as cluster:
         before = cluster.stats()
         assert "quorum is not lost" in ctl(
-            f"-admin={cluster.scheduler.admin}", "reseed", "-dry-run=true"
+            f"-admin={cluster.scheduler.admin}", "reseed", "-dry-run=true", status=1
         )
         with cluster.writing():
             cluster.destroy("etcd-1", "etcd-2")

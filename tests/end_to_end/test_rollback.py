@@ -16,6 +16,7 @@ from etcdmesos.backups.keys import Difference, Entry
 from etcdmesos.client.admin import Client, ClientConfig
 from etcdmesos.client.errors import Refused
 from tests.end_to_end.clusters import local_cluster
+from tests.end_to_end.commands import CTL, execute
 from tests.end_to_end.json_api import call, keys, to_base64
 from tests.end_to_end.proxies import Proxy, running_proxy, watching
 from tests.end_to_end.reseeds import suspended
@@ -68,7 +69,10 @@ def test_deleted_keys_can_be_restored_into_a_running_cluster(
 
             delete_half(proxy)
             take_lock(cluster.endpoints()[0], "current-secret")
-            preview = cluster.ctl("restore", full_backup, "-over-living", "-dry-run")
+            dry_run = ("restore", full_backup, "-over-living", "-dry-run")
+            refused = execute(CTL, *cluster.scheduler.access, *dry_run)
+            preview = refused.stdout + refused.stderr
+            assert refused.returncode == 1
             assert "an earlier value (a former holder may take over): 1\n  /lock" in preview
             assert "secret" not in preview
             assert "nothing would be done: 1 leased key would change" in preview

@@ -137,7 +137,7 @@ def test_an_interrupted_uninstall_resumes_and_leaves_nothing_behind(tmp_path: Pa
         # `etcd_pids` asserts that the members still run.
         stand.etcd_pids("etcd-1", "etcd-2", "etcd-3")
         framework = stand.record()["framework_id"]
-        with subprocess.Popen([CTL, *first.access, "uninstall", "mycluster"]) as command:
+        with subprocess.Popen([CTL, *first.access, "uninstall", "mycluster", "-yes"]) as command:
             poll_without_pause(
                 lambda: bool(stand.record()["uninstalling"]), "the uninstall request is saved"
             )

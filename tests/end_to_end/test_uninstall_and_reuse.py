@@ -62,7 +62,7 @@ def start_scheduler(stand: Stand, config: Path) -> SchedulerProcess:
 def reasons(config: Path) -> list[str]:
     """Return the codes in the status, or [] if no scheduler answers."""
     output = execute(CTL, f"-config={config}", "status", "-o=json").stdout
-    return [entry["reason"] for entry in json.loads(output or "{}").get("reasons", ())]
+    return [entry["reason"] for entry in json.loads(output).get("reasons", ())]
 
 
 def test_a_new_init_reuses_the_name_of_an_uninstalled_cluster_without_its_password(

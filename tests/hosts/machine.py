@@ -25,6 +25,8 @@ _NSPAWN = (
     *("--resolv-conf=off", "--timezone=off", "--link-journal=no"),
 )
 _LOGIN_ENVIRONMENT = ("HOME=/root", "LANG=C.UTF-8", "TERM=dumb", services.NO_METADATA_LOOKUP)
+_CONSENT = "ETCD_MESOS_YES=true"
+"""This stands for the operator's answer at the terminal."""
 
 
 class Machine:
@@ -66,7 +68,8 @@ class Machine:
         assert self.is_on, f"{self.name} is off"
         enter = ("nsenter", f"--target={self._init_pid()}", "--all", "--root", "--wd")
         shell = ("bash", "--login", "-c", f"set -e -o pipefail; cd\n{script}")
-        command = (*enter, "env", "-i", *_LOGIN_ENVIRONMENT, "timeout", "-k", 5, timeout, *shell)
+        environment = ("env", "-i", *_LOGIN_ENVIRONMENT, _CONSENT)
+        command = (*enter, *environment, "timeout", "-k", 5, timeout, *shell)
         return run(*command, stdin=stdin, label=f"[{self.name}] {script}")
 
     def boot(self) -> None:

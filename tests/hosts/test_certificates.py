@@ -1,9 +1,9 @@
-"""The CA is renewed, rotated, and renewed too late."""
+"""The CA is renewed, rotated, and renewed too late.  A leaked key is revoked."""
 
 import pytest
 
 from tests.hosts.installation import FOLDER
-from tests.hosts.procedure import follow
+from tests.hosts.procedure import follow, following
 from tests.hosts.shell import CommandFailed, wait_for
 
 SHORT_LIFETIME_SECONDS = 240
@@ -24,6 +24,29 @@ def test_the_ca_is_rotated(cluster, bed):
     node.run(f"{request} --cert {FOLDER}/proxy.crt --key {FOLDER}/proxy.key")
     with pytest.raises(CommandFailed, match="alert"):
         node.run(f"{request} --cert proxy.crt --key proxy.key")
+
+
+@pytest.mark.everyday
+def test_a_leaked_key_loses_its_access(cluster, bed):
+    """The thief has a watch open, which only the restart of its member ends."""
+    node = bed["node1"]
+    cluster.ctl("client-cert shop", on=node)
+    urls = cluster.ctl("endpoints").strip().split(",")
+    curl = f"curl -fsS --cacert {FOLDER}/ca.crt --cert /root/{{0}}.crt --key /root/{{0}}.key"
+    watch = """-d '{"create_request": {"key": "YQ=="}}'"""
+    node.run(f"systemd-run --unit=thief {curl.format('shop')} -N {urls[0]}/v3/watch {watch}")
+    wait_for(lambda: "created" in node.run("journalctl -u thief"), "the watch is open")
+
+    with following(bed, "guide/security.md#revoke-a-certificate") as procedure:
+        procedure.run_up_to("restart")
+        for url in urls:
+            node.run(f"{curl.format('renewed/shop')} {url}/version")
+            with pytest.raises(CommandFailed):
+                node.run(f"{curl.format('shop')} {url}/version")
+        node.run("systemctl is-active thief")
+
+    node.run("! systemctl is-active thief")
+    node.run("systemctl reset-failed; rm -r shop.crt shop.key renewed")
 
 
 def test_the_ca_is_renewed_in_time_and_again_after_it_has_expired(cluster, bed):

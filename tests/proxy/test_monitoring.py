@@ -6,6 +6,7 @@ import signal
 import socket
 import time
 from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -126,6 +127,9 @@ def test_the_health_endpoint_works_with_the_tcp_proxy_and_with_etcds_own_proxy(m
     with leaves_no_trace(), Proxy(config):
         until(lambda: machine.get("/health") == (200, "the proxy is serving\n"))
         assert "a proxy of this cluster is running" in machine.check()["ports"]
+        with closing(HTTPConnection(*config.metrics_address)) as connection:
+            connection.request("OPTIONS", "/healthz")  # as HAProxy does
+            assert connection.getresponse().status == 200
 
 
 def test_check_only_warns_while_systemd_holds_the_client_port(machine):

@@ -60,7 +60,8 @@ def test_the_status_asks_to_reconnect_a_majority_that_takes_writes(options):
     lines = dry_run_of_reseed(world.scheduler.model, world.scheduler.now)["lines"]
     remedy = r"first start or reconnect agent-\d, agent-\d: a reseed .* would lose .* revision \d+"
     assert (shown["verdict"]["state"], shown["verdict"]["writable"]) == ("down", None)
-    assert shown["verdict"]["text"] == "Unreachable members may still serve."
+    assert shown["verdict"]["text"] == "Clients may be unable to write."
+    assert "may still be serving" in shown["why"]
     assert re.fullmatch(remedy, shown["next"]["text"])
     assert re.search(f"{remedy}.*etcd-mesos-ctl reseed", shown["why"])
     assert any(re.fullmatch(f"warning: {remedy}", line) for line in lines)

@@ -46,7 +46,7 @@ SLOW = (
     "chaos/test_driver.py*",
     "adapters/*[[-]3.4.2*",
     "proxy/*[[-]3.4.2*",
-    "adapters/admin/test_dashboard.py*",
+    "adapters/admin/test_dashboard*",
     "alerts/*",
     "packaging/test_deb.py*",
     "packaging/test_distributions.py*",

@@ -3,6 +3,8 @@
 Nothing is stored for them, so they last as long as their events.
 """
 
+import html
+import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -16,11 +18,15 @@ from etcdmesos.cluster.state.record import Record
 from etcdmesos.cluster.status.entry import HistoryKind, verdict_label
 from etcdmesos.cluster.status.reseed import recovery_history_entry
 from etcdmesos.units import duration, iso, iso_ms
+from etcdmesos.untrusted_text import printable
 
 Event = Mapping[str, Any]
 """An event in the JSON format of /v1/events."""
 
 _DOWN, _AT_RISK, _UNKNOWN = State.DOWN.value, State.AT_RISK.value, State.UNKNOWN.value
+_STEP_SECONDS = 1.0
+_MARKUP = re.compile(r"[\\`*\[\]~$@]|(?<![^\W_])_|_(?![^\W_])|:(?=//)|(?<=www)\.", re.IGNORECASE)
+"""Characters that start markup or a link within a line.  An underscore inside a word does not."""
 
 
 def incidents(events: Sequence[Event], record: Record, now: float) -> list[dict[str, Any]]:
@@ -100,7 +106,9 @@ def _events_during(verdicts: list[Event], events: Sequence[Event], start: float)
     if not _ends_incident(verdicts[-1]):
         return events[first:]
     end = bisect_right(events, _event_time(verdicts[-1]), key=_event_time)
-    return events[first:end]
+    # The repair that ends an incident is logged in the same step, just after the verdict.
+    step_end = bisect_right(events, _event_time(verdicts[-1]) + _STEP_SECONDS, key=_event_time)
+    return [*events[first:end], *(e for e in events[end:step_end] if "repair" in e["about"])]
 
 
 def _actions(events: Sequence[Event]) -> Iterator[dict[str, str]]:
@@ -167,20 +175,25 @@ def _markdown_report(incident: Mapping[str, Any], cluster: str) -> str:
     if incident["severity"] == _DOWN:
         bound = "" if incident["exact"] else " at most (no scheduler saw the outage end)"
         outage = duration(incident["seconds_without_writes"]) + bound
-    actions = [f"  - {action['time']} {action['text']}" for action in incident["actions"]]
+    actions = [f"  - {step['time']} {_literal(step['text'])}" for step in incident["actions"]]
     return "\n".join(
         [
             f"## Incident {incident['id']}: {cluster} {verdict_label(incident['severity'])}",
             "",
-            f"- Cause: {incident['cause']}",
+            f"- Cause: {_literal(incident['cause'])}",
             f"- Start: {start}",
             f"- End: {ended}",
             f"- Time without writes: {outage}",
-            f"- Data: {incident['data']}",
+            f"- Data: {_literal(incident['data'])}",
             "- Actions:" if actions else "- Actions: none",
             *actions,
         ]
     )
+
+
+def _literal(text: str) -> str:
+    """Escape text that may quote keys or operators, so that Markdown shows it as it is."""
+    return _MARKUP.sub(r"\\\g<0>", html.escape(printable(text), quote=False))
 
 
 def _ends_incident(verdict: Event) -> bool:

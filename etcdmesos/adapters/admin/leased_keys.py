@@ -136,8 +136,9 @@ class LeasedKeys:
         lock_warning = two_lock_holders_warning(leases.read_ttls(keys.granted_ttls)) if drop else ""
         count = sum(names.count for names in changes.values()) if drop is None else 0
         refused = f"{counted(count, 'leased key')} would change: {CHOICES}" if count else ""
-        # These warnings need the fetched snapshot, so the restore's dry run may lack them.
+        # These lines need the fetched snapshot, so the restore's dry run may lack them.
         warnings = (
+            f"revision {database.facts.revision} is restored, and all later writes are discarded",
             checked.point.caveat and f"warning: {checked.point.caveat}",
             access_warning(database.facts.users, users),
             refused and f"nothing would be done: {refused}",

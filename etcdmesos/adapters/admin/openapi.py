@@ -1,4 +1,4 @@
-"""Builds the OpenAPI document of /v1 from openapi.yaml, with one or two paths per operation."""
+"""Builds the OpenAPI document of /v1 from openapi.yaml, with two paths per operation."""
 
 import pkgutil
 from collections.abc import Iterator, Sequence
@@ -27,8 +27,7 @@ def document(phases: Sequence[str]) -> dict[str, Any]:
 
 
 def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
-    """Yield the path and the OpenAPI path item of an operation, and of its dry run if it has
-    one."""
+    """Yield the path and the OpenAPI path item of an operation, and of its dry run."""
     path = f"/v1/operations/{operation.name}"
     parameters = operation.parameters()
     yield (
@@ -52,10 +51,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
             }
         },
     )
-    if operation.dry_run is None:
-        return
     needs_token = has_new_settings(operation.event_type)
-    problems = ("400", "401") if needs_token else ("400",)
     query_parameters = [
         {
             "name": name,
@@ -80,7 +76,7 @@ def _paths(operation: Operation) -> Iterator[tuple[str, Any]]:
                             "application/json": {"schema": {"$ref": "#/components/schemas/DryRun"}}
                         },
                     },
-                    **{status: _problem(PROBLEMS[status]) for status in problems},
+                    **{status: _problem(PROBLEMS[status]) for status in ("400", "401")},
                 },
                 **({"security": [{"token": []}]} if needs_token else {}),
             }

@@ -448,6 +448,8 @@ components:
           properties:
             tls: {enum: ["on", "off", partial], description: partial if some members still accept plain connections}
             authentication: {type: [boolean, "null"], description: Whether etcd requires a user}
+            revoked: {type: array, items: {type: string}, description: The serial numbers of the revoked client certificates}
+            revocation_pending: {type: array, items: {type: string}, description: The members that are not known to reject all of them}
           required: [tls, authentication]
         schedulers:
           description: The active scheduler, then the standbys in the order in which they take over.  Empty if unknown
@@ -771,6 +773,7 @@ components:
               until: {type: string, description: Until when it is awaited or kept}
               backup: {type: string, description: The name of its snapshot at the backup target}
               released: {type: boolean, description: Whether the copy on its agent was given up}
+              preparing: {type: boolean, description: "Whether its data is still being read or uploaded, for lost-writes"}
               failure: {type: string, description: Why it was not measured or uploaded}
               text: {type: string}
             required: [member, hostname, state, base_revision, revision, writes, until, backup, failure, text]
@@ -996,7 +999,7 @@ components:
         name: {type: string, description: "To be posted to /v1/operations/NAME"}
         summary: {type: string}
         parameters: {type: object, description: "The JSON Schema of the body"}
-        dry_run: {type: boolean, description: "Whether /v1/operations/NAME/dry-run says what it would do"}
+        dry_run: {type: boolean, description: "Always true: /v1/operations/NAME/dry-run says what it would do"}
       required: [name, summary, parameters, dry_run]
     DryRun:
       type: object
@@ -1006,13 +1009,16 @@ components:
         already_restored: {type: string, description: "A warning if this restore repeats an earlier one; also in `lines`"}
         over_living: {type: boolean, description: Whether this restore would replace a running cluster}
         version: {type: string, description: "For a change of settings: pass it on, so that only this difference is made"}
+        deleted_backups: {type: array, items: {type: string}, description: "For a change of settings: the backups that it deletes"}
+        state: {type: string, description: "For a rollout: the field `rollout` of the status"}
+        members: {type: array, items: {type: object}, description: "For a rollout: the `name` and the `changes` of each member that differs from the settings"}
       required: [refused, lines]
       allOf: [{$ref: "#/components/schemas/SettingsChange"}]
     SettingsChange:
       type: object
-      description: The fields that the operations on settings, and their dry runs, add to the response
+      description: Every operation and dry run has `changed`.  Those on settings add the other fields
       properties:
-        changed: {type: boolean, description: "Whether a value changes, or settings begin or cease to be applied"}
+        changed: {type: boolean, description: "False if what the request asks for is already done or in progress"}
         changes:
           type: array
           items:

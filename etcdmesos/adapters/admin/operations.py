@@ -9,22 +9,26 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from datetime import UTC
+from functools import cache
 from typing import Any, TypeGuard
 
 from attrs import NOTHING, Attribute, evolve, fields, frozen, resolve_types
 
 from etcdmesos.adapters import moments
 from etcdmesos.backups.moment import Moment
+from etcdmesos.cluster.controller import Controller
+from etcdmesos.cluster.reason import refusal
+from etcdmesos.cluster.replies import refused_dry_run
 from etcdmesos.cluster.requests.close import dry_run_of_close, dry_run_of_reopen
 from etcdmesos.cluster.requests.configure import dry_run_of_config
 from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
-from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
+from etcdmesos.cluster.requests.defrag import dry_run_of_defrag
 from etcdmesos.cluster.requests.move import dry_run_of_move_out
 from etcdmesos.cluster.requests.rebuild import dry_run_of_rebuild
 from etcdmesos.cluster.requests.release import dry_run_of_release
-from etcdmesos.cluster.requests.reseed import dry_run_of_reseed as reseed_dry_run
-from etcdmesos.cluster.requests.restore import dry_run_of_restore as restore_dry_run
-from etcdmesos.cluster.requests.rollout import dry_run_of_rollout as rollout_dry_run
+from etcdmesos.cluster.requests.reseed import dry_run_of_reseed
+from etcdmesos.cluster.requests.restore import dry_run_of_restore
+from etcdmesos.cluster.requests.rollout import dry_run_of_rollout
 from etcdmesos.cluster.requests.uninstall import dry_run_of_uninstall
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.cluster_config import ClusterConfig
@@ -33,11 +37,11 @@ from etcdmesos.cluster.state.model import Model
 from etcdmesos.errors import BadUsage
 from etcdmesos.statemachine.ports import Post
 
-DryRun = Callable[[Model, float, Mapping[str, Any]], dict[str, Any]]
-"""Computes a dry run from a request's parameters.
+Describe = Callable[[Model, float, Any], dict[str, Any]]
+"""Takes a request's event, and returns the `lines` that say what it would do.  In the result,
+`refused` says why it would fail."""
 
-In the result, `refused` says why nothing would be done, and `lines` is the full text.
-"""
+_controller = cache(Controller)
 
 
 @frozen(kw_only=True)
@@ -49,9 +53,22 @@ class Operation:
     summary: str
     descriptions: Mapping[str, str] = {}
     """The description of each parameter, by the name of its field in `event_type`."""
-    dry_run: DryRun | None = None
+    describe: Describe = lambda _model, _now, _request: {"refused": "", "lines": []}
     reads_master: bool = False
     """Whether the dry run reads the master's state again.  That is costly, and needs the token."""
+
+    def dry_run(self, model: Model, now: float, request: e.OperatorAsked) -> dict[str, Any]:
+        """Return what `request` would do.  Its real handler decides, on a copy of the model."""
+        answer, body = _controller().answer(model, request, now), self.describe(model, now, request)
+        is_needless = answer.accepted and not answer.details["changed"]
+        if not (answer.accepted or body["refused"]):
+            body |= refused_dry_run(refusal(answer.text), *body["lines"])
+        elif is_needless and (body["refused"] or not body["lines"]):
+            why = answer.text.removeprefix("nothing to do: ")
+            body |= {"refused": "", "lines": [f"nothing would be done: {why}"]}
+        elif not body["lines"]:
+            body |= {"lines": [f"this would be accepted: {answer.text}"]}
+        return body | {"changed": not (body["refused"] or is_needless)}
 
     def parameters(self) -> dict[str, Any]:
         """Return the JSON Schema of the operation's parameters."""
@@ -124,13 +141,13 @@ _SCHEMAS: Mapping[str, Mapping[str, Any]] = {
 def _config_operation(
     name: str, kind: type[e.ConfigAsked], summary: str, **descriptions: str
 ) -> Operation:
-    """Return an operation that changes the settings.  Its dry run takes the event's fields."""
+    """Return an operation that changes the settings."""
     return Operation(
         name=name,
         event_type=kind,
         summary=summary,
         descriptions={**descriptions, "version": "refuse unless the settings have this version"},
-        dry_run=lambda model, now, params: dry_run_of_config(model, now, kind(number=0, **params)),
+        describe=dry_run_of_config,
     )
 
 
@@ -166,7 +183,7 @@ OPERATIONS = (
             "action": "start, pause, resume, stop, or undo",
             "without_backup": "continue even if backups fail",
         },
-        dry_run=lambda model, now, _params: rollout_dry_run(model, now),
+        describe=lambda model, now, _: dry_run_of_rollout(model, now),
     ),
     Operation(
         name="resize",
@@ -215,14 +232,14 @@ OPERATIONS = (
         event_type=e.MoveOutAsked,
         summary="Move the cluster off Mesos, to external members",
         descriptions={"member": "the next external member that you will start, as NAME=PEER_URL"},
-        dry_run=lambda model, now, params: dry_run_of_move_out(model, params["member"], now),
+        describe=lambda model, now, request: dry_run_of_move_out(model, request.member, now),
     ),
     Operation(
         name="reseed",
         event_type=e.ReseedAsked,
         summary="Start a new cluster from a survivor, after a permanent loss of quorum",
         descriptions={"member": "the survivor; by default the one with the newest data"},
-        dry_run=lambda model, now, params: reseed_dry_run(model, now, params["member"]),
+        describe=lambda model, now, request: dry_run_of_reseed(model, now, request.member),
     ),
     Operation(
         name="restore",
@@ -236,13 +253,14 @@ OPERATIONS = (
             "without_leased": "leave out leases and their keys, so that applications elect again; "
             "a restore over a running cluster needs this choice if leased keys would change",
         },
-        dry_run=lambda model, now, params: restore_dry_run(
+        describe=lambda model, now, request: dry_run_of_restore(
             model,
-            params["source"],
-            over_living=params["over_living"],
+            request.source,
+            over_living=request.over_living,
             now=now,
-            at=parse_moment(params["at"]),
-            without_leased=params["without_leased"],
+            at=request.at,
+            without_leased=request.without_leased,
+            older=request.older,
         ),
     ),
     Operation(
@@ -258,6 +276,12 @@ OPERATIONS = (
             "finding": "data_loss: a reseed or restore may have lost writes; backup_target: the "
             "cluster has this scheduler's backup target from now on"
         },
+    ),
+    Operation(
+        name="revoke",
+        event_type=e.RevokeAsked,
+        summary="Have the members reject new connections with a client's certificate",
+        descriptions={"serial": "the certificate's serial number, in hex"},
     ),
     Operation(
         name="restore-keys",
@@ -277,14 +301,14 @@ OPERATIONS = (
         name="close",
         event_type=e.CloseAsked,
         summary="Stop all writes, store the rest of the change log, and mark it as closed",
-        dry_run=lambda model, now, _params: dry_run_of_close(model, now),
+        describe=lambda model, now, _: dry_run_of_close(model, now),
     ),
     Operation(
         name="reopen",
         event_type=e.ReopenAsked,
         summary="Remove the closed mark, and allow writes again",
         descriptions={"force": "allow writes even if the mark cannot be removed"},
-        dry_run=lambda model, _now, params: dry_run_of_reopen(model, force=params["force"]),
+        describe=lambda model, _now, request: dry_run_of_reopen(model, force=request.force),
     ),
     Operation(
         name="uninstall",
@@ -294,9 +318,7 @@ OPERATIONS = (
             "cluster": "its name, as a safeguard",
             "without_backup": "give up the writes that no backup has",
         },
-        dry_run=lambda model, now, params: dry_run_of_uninstall(
-            model, now, e.UninstallAsked(number=0, **params)
-        ),
+        describe=dry_run_of_uninstall,
     ),
     Operation(
         name="rebuild",
@@ -306,9 +328,7 @@ OPERATIONS = (
             "force": "rebuild although nothing shows that the record is outdated",
             "without": "the unread data to continue without, as the status names it",
         },
-        dry_run=lambda model, now, params: dry_run_of_rebuild(
-            model, now, e.RebuildAsked(number=0, **params)
-        ),
+        describe=dry_run_of_rebuild,
         reads_master=True,
     ),
     Operation(
@@ -322,20 +342,20 @@ OPERATIONS = (
         event_type=e.DeclareDeadAsked,
         summary="Declare members dead when Mesos cannot confirm it",
         descriptions={"members": "their names"},
-        dry_run=lambda model, now, params: dry_run_of_declare_dead(model, now, params["members"]),
+        describe=lambda model, now, request: dry_run_of_declare_dead(model, now, request.members),
     ),
     Operation(
         name="release",
         event_type=e.ReleaseAsked,
         summary="Delete the retained data of former members",
         descriptions={"members": "their names"},
-        dry_run=lambda model, now, params: dry_run_of_release(model, now, params["members"]),
+        describe=lambda model, now, request: dry_run_of_release(model, now, request.members),
     ),
     Operation(
         name="defrag",
         event_type=e.DefragAsked,
         summary="Free space in etcd: compact all history, then defragment the members one by one",
-        dry_run=lambda model, now, _params: defrag_dry_run(model, now),
+        describe=lambda model, now, _: dry_run_of_defrag(model, now),
     ),
 )
 
@@ -406,7 +426,7 @@ class Operator:
         """
         number = next(self._numbers)
         try:
-            values = _parse_fields(kind, params)
+            values = parse_fields(kind, params)
         except InvalidMoment as error:
             return AnswerOperator(number=number, accepted=False, text=str(error))
         if values.get("over_living") and "without_leased" not in values:
@@ -455,7 +475,7 @@ class Operator:
             answer.set_exception(TimeoutError("this scheduler shut down before it could answer"))
 
 
-def _parse_fields(kind: type[e.OperatorAsked], params: Mapping[str, Any]) -> dict[str, Any]:
+def parse_fields(kind: type[e.OperatorAsked], params: Mapping[str, Any]) -> dict[str, Any]:
     """Validate a request's JSON parameters, and return its event's fields.  Raises BadUsage."""
     event_fields = parameter_fields(kind)
     if unknown := params.keys() - event_fields.keys():

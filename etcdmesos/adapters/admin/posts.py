@@ -90,7 +90,7 @@ async def submit_request(
     params = await _read_json_body(request)
     if kind is RestoreAsked:
         model, _now = snapshot()
-        if message := await run_in_threadpool(_missing_file_error, params, model):
+        if message := await run_in_threadpool(missing_file_error, params, model):
             raise Refused(409, message)
     loop = asyncio.get_running_loop()
 
@@ -121,7 +121,7 @@ async def submit_request(
     return answer
 
 
-def _missing_file_error(params: Mapping[str, Any], model: Model) -> str:
+def missing_file_error(params: Mapping[str, Any], model: Model) -> str:
     """Return an error if the request names a local file to restore that is missing, or else "".
 
     The controller cannot see files, and would accept the request.

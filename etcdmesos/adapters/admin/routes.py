@@ -31,7 +31,7 @@ from etcdmesos.adapters.admin.v1 import Problem, v1_app
 from etcdmesos.adapters.certificates.identity import IdentityProvider
 from etcdmesos.adapters.http.admission import Admission
 from etcdmesos.adapters.http.client import Limits, RequestFailed, request
-from etcdmesos.adapters.http.server import Json, Page, Text
+from etcdmesos.adapters.http.server import HEALTH_METHODS, Json, Page, Text
 from etcdmesos.backups.source import LATEST
 from etcdmesos.cluster.requests.declare_dead import dry_run_of_declare_dead
 from etcdmesos.cluster.requests.defrag import dry_run_of_defrag as defrag_dry_run
@@ -271,8 +271,8 @@ def admin_app(
             Route("/dashboard/leader/{path}", LeaderRelay(snapshot, tls_identity).handle_request),
             Route("/stats", StatsRoute(snapshot, proxies, tokens).handle_request),
             Route("/members", members),
-            Route("/healthz", healthz),
-            Route("/livez", livez),
+            Route("/healthz", healthz, methods=HEALTH_METHODS),
+            Route("/livez", livez, methods=HEALTH_METHODS),
             Route("/events", get_events),
             Route("/metrics", get_metrics),
             Route("/logs", get_logs),

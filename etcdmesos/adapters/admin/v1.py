@@ -4,6 +4,7 @@
 only paths and status codes.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from functools import cache
@@ -30,6 +31,7 @@ from etcdmesos.adapters.admin.operations import (
     Operation,
     Operator,
     has_new_settings,
+    parse_fields,
 )
 from etcdmesos.adapters.admin.posts import (
     Refused,
@@ -37,14 +39,16 @@ from etcdmesos.adapters.admin.posts import (
     Tokens,
     authenticate,
     json_object,
+    missing_file_error,
     submit_request,
 )
 from etcdmesos.adapters.admin.watch import MAX_STREAMS, Watch
 from etcdmesos.adapters.http.server import Json
 from etcdmesos.cluster.queries.setting_values import exported_values
-from etcdmesos.cluster.reason import Code, Reason
-from etcdmesos.cluster.replies import request_blocker
+from etcdmesos.cluster.reason import Code, Reason, refusal
+from etcdmesos.cluster.replies import refused_dry_run, request_blocker
 from etcdmesos.cluster.state.commands import AnswerOperator
+from etcdmesos.cluster.state.events import RestoreAsked
 from etcdmesos.cluster.status import v1
 from etcdmesos.cluster.status.configuration import settings_report
 from etcdmesos.cluster.status.proxies import SeenProxy, lockout_of
@@ -216,7 +220,7 @@ def _operation_routes(
     events: EventLog,
     name_proxies: Callable[[str], str],
 ) -> list[Route]:
-    """Return a POST route for each operation, and a GET route for each that has a dry run."""
+    """Return two routes for each operation: a POST, and the GET of its dry run."""
 
     def operation_handler(operation: Operation) -> Callable[[Request], Awaitable[Response]]:
         async def post_operation(request: Request) -> Response:
@@ -230,28 +234,13 @@ def _operation_routes(
 
     def dry_run_handler(operation: Operation) -> Callable[[Request], Response]:
         def get_dry_run(request: Request) -> Response:
-            assert operation.dry_run is not None
-            params = _query_parameters(request, operation)
             try:
-                if has_new_settings(operation.event_type):
-                    # The check runs an etcd on this machine, with options from the request.
-                    authenticate(request, tokens)
-                    if "settings" in params:
-                        params["settings"] = json_object(params["settings"], "'settings'")
-                    checked = operator.check_settings(operation.event_type, params)
-                    body = {**operation.dry_run(*snapshot(), checked.fields), **checked.report}
-                    body["lines"] += [f"warning: {warning}" for warning in body["warnings"]]
-                elif operation.reads_master and "authorization" in request.headers:
-                    authenticate(request, tokens)
-                    model, now = snapshot()
-                    body = operation.dry_run(operator.with_master_state(model), now, params)
-                else:
-                    body = operation.dry_run(*snapshot(), params)
-                return Json({**body, "lines": list(map(name_proxies, body["lines"]))})
+                body = _dry_run(request, operation, snapshot, operator, tokens)
             except InvalidMoment as error:
-                return Json({"refused": str(error), "lines": [f"nothing would be done: {error}"]})
+                body = refused_dry_run(refusal(str(error))) | {"changed": False}
             except BadUsage as error:
                 raise HTTPException(400, str(error)) from None
+            return Json({**body, "lines": list(map(name_proxies, body["lines"]))})
 
         return get_dry_run
 
@@ -260,11 +249,34 @@ def _operation_routes(
         for operation in OPERATIONS
     ]
     dry_runs = [
-        Route(f"{_path(operation)}/dry-run", dry_run_handler(operation))
-        for operation in OPERATIONS
-        if operation.dry_run
+        Route(f"{_path(operation)}/dry-run", dry_run_handler(operation)) for operation in OPERATIONS
     ]
     return posts + dry_runs
+
+
+def _dry_run(
+    request: Request, operation: Operation, snapshot: Snapshot, operator: Operator, tokens: Tokens
+) -> dict[str, Any]:
+    """Return the body of a dry run.  Only a caller with the token may cause any I/O."""
+    kind, report = operation.event_type, dict[str, Any]()
+    params = {k: v for k, v in _query_parameters(request, operation).items() if v is not None}
+    has_token = request.headers.get("Authorization", "").lower().startswith("bearer")
+    if has_token or has_new_settings(kind):
+        authenticate(request, tokens)
+    if "settings" in params:
+        params["settings"] = json_object(params["settings"], "'settings'")
+    fields = parse_fields(kind, params)
+    if has_new_settings(kind):  # the check runs an etcd, with options from the request
+        checked = operator.check_settings(kind, fields)
+        fields, report = dict(checked.fields), dict(checked.report)
+    model, now = snapshot()
+    if has_token and operation.reads_master:
+        model = operator.with_master_state(model)
+    if has_token and kind is RestoreAsked and (error := missing_file_error(params, model)):
+        return refused_dry_run(refusal(error)) | {"changed": False, "backup": None}
+    body = operation.dry_run(model, now, kind(number=0, **fields)) | report
+    body["lines"] += [f"warning: {warning}" for warning in report.get("warnings", ())]
+    return body
 
 
 def _accepted_response(answer: AnswerOperator, events: EventLog) -> Response:
@@ -296,7 +308,7 @@ def _describe_operation(operation: Operation) -> dict[str, Any]:
         "name": operation.name,
         "summary": operation.summary,
         "parameters": operation.parameters(),
-        "dry_run": operation.dry_run is not None,
+        "dry_run": True,
     }
 
 
@@ -314,6 +326,8 @@ def _query_parameters(request: Request, operation: Operation) -> dict[str, Any]:
             if query[name] not in ("true", "false"):
                 raise HTTPException(400, f"{name!r} must be true or false")
             values[name] = query[name] == "true"
+        elif schema["type"] == "integer" and re.fullmatch(r"-?[0-9]{1,999}", query.get(name, "")):
+            values[name] = int(query[name])
         else:
             values[name] = query.get(name, schema.get("default"))
     return values

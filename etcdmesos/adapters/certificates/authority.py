@@ -4,12 +4,15 @@ This needs `cryptography`, a compiled library that is slow to import, so import 
 `etcdmesos.certificates.contents` decides what a certificate contains.
 """
 
+import base64
 import ipaddress
+import secrets
 import ssl
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Self
 
 from attrs import evolve, field, frozen
@@ -36,6 +39,7 @@ from etcdmesos.certificates.contents import (
     fingerprint,
     member_contents,
 )
+from etcdmesos.certificates.serials import OWN_PREFIX
 from etcdmesos.cluster.state.commands import SignCertificate
 from etcdmesos.cluster.state.events import CertificateSigned
 from etcdmesos.errors import BadUsage, EtcdMesosError, Unavailable
@@ -132,13 +136,8 @@ class Authority:
     def read(cls, certificate_file: str, key_file: str) -> Self:
         """Load the CA from its files.  Raises BadUsage, which names the file but never the key."""
         certificates = read_certificates(certificate_file, f"-ca-cert-file={certificate_file}")
-        try:
-            trusted = x509.load_pem_x509_certificates(certificates)
-        except ValueError:
-            raise BadUsage(
-                f"-ca-cert-file={certificate_file}: a certificate in it is damaged"
-            ) from None
-        key = _read_ca_key(key_file)
+        trusted = _parse_certificates(certificates, f"-ca-cert-file={certificate_file}")
+        key = _read_key(key_file, f"-ca-key-file={key_file}")
         matching = [ca for ca in trusted if ca.public_key() == key.public_key()]
         if not matching:
             raise BadUsage(f"-ca-key-file={key_file}: does not match {certificate_file}")
@@ -201,6 +200,48 @@ class Authority:
         return IssuedCertificate(
             certificate=self.sign(public_pem(key), contents), key=private_pem(key)
         )
+
+    def require_issued(self, cert_file: Path, key_file: Path, wanted: CertificateContents) -> bytes:
+        """Return the certificate in the file, if `issue(wanted)` has made both files earlier.
+
+        Raises BadUsage if they differ from that, and EtcdMesosError after their expiry.
+        """
+        pem = read_certificates(str(cert_file))
+        found = _parse_certificates(pem, str(cert_file))[0]
+        key = _read_key(str(key_file), str(key_file))
+        since, until = found.not_valid_before_utc.timestamp(), found.not_valid_after_utc.timestamp()
+        earlier = evolve(wanted, since=since, until=since + wanted.until - wanted.since)
+        same = x509.load_pem_x509_certificate(self.sign(public_pem(key), earlier))
+        # A certificate is not backdated to before its CA, so its lifetime is then less exact.
+        is_first = since == self._certificate.not_valid_before_utc.timestamp()
+        slack = CLOCK_SKEW_SECONDS if is_first else 1
+        is_alike = (same.subject, [*same.extensions]) == (found.subject, [*found.extensions])
+        if not is_alike or abs(until - same.not_valid_after_utc.timestamp()) > slack:
+            raise BadUsage(f"{cert_file} exists with other contents: choose another folder")
+        if until <= datetime.now(UTC).timestamp():
+            raise EtcdMesosError(f"{cert_file} has expired: create a new one in another folder")
+        return pem
+
+    @property
+    def serials(self) -> tuple[str, ...]:
+        """The serial numbers of all trusted CAs.  Clients present some of these certificates."""
+        return tuple(map(_serial, x509.load_pem_x509_certificates(self.certificates)))
+
+    def revocation_list(self, serials: Iterable[str]) -> bytes:
+        """Sign a revocation list in DER, because newer versions of etcd do not read PEM.
+
+        It never has a CA's serial number, with which etcd would reject every client.
+        """
+        now = datetime.now(UTC)
+        entries = [
+            x509.RevokedCertificateBuilder(int(serial, 16), now).build()
+            for serial in sorted(set(serials).difference(self.serials))
+        ]
+        never = datetime.fromtimestamp(NO_EXPIRY, UTC)
+        builder = x509.CertificateRevocationListBuilder(
+            self._certificate.subject, now, never, revoked_certificates=entries
+        )
+        return builder.sign(self._key, hashes.SHA256()).public_bytes(serialization.Encoding.DER)
 
     def issue_identity(self, contents: CertificateContents) -> Identity:
         """Issue a key and a certificate, as a TLS identity that trusts this CA."""
@@ -266,8 +307,9 @@ class Authority:
         ]
         names += map(x509.DNSName, contents.names)
         issuer = self._certificate.subject
+        serial = 0 if contents.revocable else int(OWN_PREFIX + secrets.token_hex(12), 16)
         builder = (
-            _builder(key, subject, issuer, since, until)
+            _builder(key, subject, issuer, since, until, serial)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
             .add_extension(_extended_key_usage(serves=bool(names)), critical=False)
@@ -291,15 +333,45 @@ class Authority:
         return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own.value)
 
 
-def _read_ca_key(key_file: str) -> PrivateKey:
-    """Load the CA's private key.  Raises BadUsage, which names the file but never the key."""
+def serial_and_expiry(pem: bytes) -> tuple[str, float]:
+    """Return the first certificate's serial number, and the Unix time of its expiry."""
+    certificate = x509.load_pem_x509_certificate(pem)
+    return _serial(certificate), certificate.not_valid_after_utc.timestamp()
+
+
+def read_client_serial(path: str, ca_file: str) -> str:
+    """Return the serial number of the client certificate in a file.  Raises BadUsage.
+
+    If `ca_file` is set, one of its CAs must have signed the certificate.
+    """
+    certificate = _parse_certificates(read_certificates(path), path)[0]
+    issuers = _parse_certificates(read_certificates(ca_file), ca_file) if ca_file else []
+    if _is_ca(certificate):
+        raise BadUsage(f"{path}: is a CA's certificate: name that of a client")
+    if issuers and not any(_has_issued(issuer, certificate) for issuer in issuers):
+        raise BadUsage(f"{path}: is not signed by {ca_file}: check which cluster it belongs to")
+    return _serial(certificate)
+
+
+def _serial(certificate: x509.Certificate) -> str:
+    return f"{certificate.serial_number:x}"
+
+
+def _parse_certificates(pem: bytes, origin: str) -> list[x509.Certificate]:
     try:
-        key_pem = read_private_key(key_file, f"-ca-key-file={key_file}")
-        key = serialization.load_pem_private_key(key_pem, None)
+        return x509.load_pem_x509_certificates(pem)
+    except ValueError:
+        raise BadUsage(f"{origin}: a certificate in it is damaged") from None
+
+
+def _read_key(path: str, origin: str) -> PrivateKey:
+    """Load a private key.  Raises BadUsage, which names `origin` but never the key."""
+    try:
+        key = serialization.load_pem_private_key(read_private_key(path, origin), None)
     except ValueError, UnsupportedAlgorithm:
-        raise BadUsage(f"-ca-key-file={key_file}: has no usable key") from None
+        raise BadUsage(f"{origin}: has no usable key") from None
     if not isinstance(key, PrivateKey):
-        raise BadUsage(f"-ca-key-file={key_file}: must be an ECDSA or an RSA key")
+        raise BadUsage(f"{origin}: must be an ECDSA or an RSA key")
     return key
 
 
@@ -362,14 +434,19 @@ def _x509_name(owner: str = "", user: str = "") -> x509.Name:
 
 
 def _builder(
-    key: PublicKey, subject: x509.Name, issuer: x509.Name, since: float, until: float
+    key: PublicKey,
+    subject: x509.Name,
+    issuer: x509.Name,
+    since: float,
+    until: float,
+    serial: int = 0,
 ) -> x509.CertificateBuilder:
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key)
-        .serial_number(x509.random_serial_number())
+        .serial_number(serial or x509.random_serial_number())
         .not_valid_before(datetime.fromtimestamp(since, UTC))
         .not_valid_after(datetime.fromtimestamp(until, UTC))
     )
@@ -430,11 +507,14 @@ class CertificatePort(Port):
         )
         contents = _permitted_member_contents(self._authority, contents)
         certificate = self._authority.sign(command.public_key.encode(), contents)
+        crl = b"" if command.revoked is None else self._authority.revocation_list(command.revoked)
         return CertificateSigned(
             task_id=command.task_id,
             certificate=certificate.decode(),
             authorities=self._authority.certificates.decode(),
             until=contents.until - clock_offset,
+            revoked=command.revoked,
+            revocation_list=base64.b64encode(crl).decode(),
         )
 
 
@@ -491,8 +571,8 @@ def self_renewing_identity(
         nonlocal issued_at, renew_at, identity
         with lock:
             if not issued_at <= (now := clock()) < renew_at:  # the clock may jump back
-                contents = evolve(client_contents(name, now, lifetime), names=(server_name,))
-                issued = authority.issue(contents)
+                contents = client_contents(name, now, lifetime)
+                issued = authority.issue(evolve(contents, names=(server_name,), revocable=False))
                 identity = Identity(
                     authorities=authority.certificates,
                     certificate=issued.certificate,

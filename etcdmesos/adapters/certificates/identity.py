@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import cached_property
-from pathlib import Path
 from typing import Any
 
 from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.memory_file import memory_file
+from etcdmesos.adapters.small_files import read_small_file
 from etcdmesos.certificates import contents
 from etcdmesos.errors import BadUsage
 from etcdmesos.loggers import get_logger
@@ -289,6 +289,6 @@ def read_private_key(path: str, origin: str = "") -> bytes:
 
 def _read(path: str, origin: str) -> bytes:
     try:
-        return Path(path).read_bytes()
+        return read_small_file(path)
     except OSError as error:
         raise BadUsage(f"{origin}: {error.strerror}") from None

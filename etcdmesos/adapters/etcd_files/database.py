@@ -4,7 +4,7 @@ A snapshot is etcd's database.  Only the requested parts are read into memory.
 """
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 
@@ -35,7 +35,7 @@ class Database(AbstractContextManager["Database"]):
     def __exit__(self, *_: object) -> None:
         self._file.close()
 
-    def newest(self, prefix: bytes) -> Iterator[Entry]:
+    def newest(self, prefix: bytes) -> Generator[Entry]:
         """Yield the latest version of each key below `prefix`, in key order.
 
         Raises NotReadable.

@@ -37,6 +37,8 @@ _GRACE_SECONDS = 1.0
 _CANCEL_SECONDS = 2
 """After this time, a handler that ignores its aborted connection is cancelled."""
 _CLOSE_SECONDS = 3.0
+HEALTH_METHODS = ["GET", "OPTIONS"]
+"""HAProxy checks a server's health with OPTIONS by default."""
 API_TIMEOUTS = ClientTimeouts(request=10.0, stall=10.0, protects_responses=False)
 """The timeouts for a port that gives short responses to operators and their tools."""
 

@@ -12,7 +12,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from etcdmesos.adapters.http.prometheus import Exporter, Group, Metric, Sample
-from etcdmesos.adapters.http.server import Text
+from etcdmesos.adapters.http.server import HEALTH_METHODS, Text
 from etcdmesos.proxy.status import Status
 from etcdmesos.version import VERSION
 
@@ -72,5 +72,5 @@ def application(status: Callable[[], Status], framework: str) -> Starlette:
         return Text("the proxy is serving\n")
 
     # The scheduler's path is /healthz, and etcd's is /health.
-    paths = {"/metrics": metrics, "/healthz": health, "/health": health}
-    return Starlette(routes=[Route(path, handler) for path, handler in paths.items()])
+    checks = (Route(path, health, methods=HEALTH_METHODS) for path in ("/healthz", "/health"))
+    return Starlette(routes=[Route("/metrics", metrics), *checks])

@@ -20,6 +20,7 @@ from etcdmesos.backups.source import (
     DamagedBackup,
     NoSuchBackup,
 )
+from etcdmesos.certificates.serials import revoked_in
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
@@ -47,7 +48,9 @@ def check_restore_source(
     source = command.source
     folder_prefix = f"{source.folder}/" if source.folder else ""
     try:
-        point = _verified_point(command, repository, try_restore, build, recent)
+        catalogue = repository.catalogue(command.expected)  # fails if this known backup is missing
+        view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
+        point = _verified_point(command, repository, view, try_restore, build)
     except DamagedBackup as error:
         damaged_name = folder_prefix + error.name
         reason = error.reason
@@ -61,23 +64,22 @@ def check_restore_source(
         )
     except NoSuchBackup as error:
         return BackupDamaged(source=source, name="", reason=str(error))
-    return BackupChecked(source=source, point=evolve(point, name=folder_prefix + point.name))
+    point = evolve(point, name=folder_prefix + point.name)
+    revoked = revoked_in(backup.settings for backup in catalogue.backups)
+    return BackupChecked(source=source, point=point, revoked=revoked)
 
 
 def _verified_point(
     command: CheckBackup,
     repository: BackupRepository,
+    view: RepositoryView,
     try_restore: Tester | None,
     build: Builder | None,
-    recent: Segment | None,
 ) -> RestorePoint:
     """Plan the restore, read all the data that it needs, and return its restore point.
 
-    `recent` is the change log's part in memory.  The log's untrusted parts (`suspect_logs`) are
-    skipped.  Raises DamagedBackup, NoSuchBackup and TargetFailed.
+    Raises DamagedBackup, NoSuchBackup and TargetFailed.
     """
-    catalogue = repository.catalogue(command.expected)  # fails if this known backup is missing
-    view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
     request = command.request
     # Without `build`, the change log cannot be replayed, so restore the snapshot as it is.
     if build is None:

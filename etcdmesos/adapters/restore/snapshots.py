@@ -39,6 +39,7 @@ from etcdmesos.backups.source import (
     NoSuchBackup,
     Source,
 )
+from etcdmesos.certificates.serials import revoked_in
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
@@ -295,7 +296,8 @@ class Snapshots:
                 try_snapshot, snapshot.content, restore_point.size, self._tools, self._cancelled
             )
             self._run_trial(command, restore_point.etcd_version, trial)
-            return BackupChecked(source=source, point=restore_point)
+            revoked = revoked_in([manifest.settings] if manifest else [])
+            return BackupChecked(source=source, point=restore_point, revoked=revoked)
         except (UnusableSource, NotRestorable) as error:
             return BackupDamaged(source=source, name=str(file), reason=str(error))
         except DamagedBackup as error:
@@ -344,7 +346,7 @@ class Snapshots:
             name = result.name + SNAPSHOT_SUFFIX if is_backup_name(result.name) else result.name
             return evolve(result, name=str(file.parent / name) if name else "")
         path = str(file.with_name(result.point.name + SNAPSHOT_SUFFIX))
-        result = BackupChecked(source=source, point=evolve(result.point, name=path, path=path))
+        result = evolve(result, source=source, point=evolve(result.point, name=path, path=path))
         self._update_cached_point(result)
         return result
 

@@ -4,6 +4,7 @@ The key is never written to disk, because anyone who may read logs can browse th
 inherits it as an in-memory file, and rereads the key and certificate for each connection.
 """
 
+import base64
 import os
 import ssl
 from collections.abc import Sequence
@@ -122,6 +123,8 @@ class MemberIdentity(Port):
             raise error_class(reason_of(error)) from error
         if not self._authorities:
             write_atomically(self._sandbox / command.authorities_file, [authorities], durable=False)
+        if crl := base64.b64decode(command.revocation_list):
+            write_atomically(self._sandbox / command.revocation_file, [crl], durable=False)
         write_atomically(self._sandbox / command.certificate_file, [certificate], durable=False)
         self._identity = identity
         self._authorities = authorities

@@ -6,9 +6,11 @@ The rest of the model must never count on a backup that the catalogue lacks.
 from attrs import evolve
 
 from etcdmesos.backups.manifest import Catalogue, Manifest, newest_first
+from etcdmesos.certificates.serials import revoked_in
 from etcdmesos.cluster.configuration import take_settings_from_backup
 from etcdmesos.cluster.queries.known_backups import describe_missing_backup, newest_quorum_backup
 from etcdmesos.cluster.state.model import Context
+from etcdmesos.cluster.steps.revocations import add_revocations
 
 
 def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
@@ -41,11 +43,13 @@ def with_catalogue(context: Context, catalogue: Catalogue) -> Context:
 
 
 def save_backup_notes(context: Context) -> Context:
-    """Save the newest backup's name in the record.  A record that lacks settings takes them."""
+    """Save the newest backup's name in the record.  Take the settings and revocations it lacks."""
     model = context.model
     if model.backups.catalogue is None or not model.may_change_record:
         return context
     context = take_settings_from_backup(context)
+    settings = (backup.settings for backup in model.backups.catalogue.backups)
+    context = add_revocations(context, revoked_in(settings))
     newest = newest_quorum_backup(model)
     # While the target lacks known backups, keep the saved name: it shows that they are missing.
     if newest in ("", model.record.newest_backup) or describe_missing_backup(model):

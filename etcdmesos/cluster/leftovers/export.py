@@ -5,7 +5,8 @@ volume is outside the sandbox, unless the agent uses the isolator `filesystem/li
 """
 
 from etcdmesos.cluster.leftovers.known import update_leftover_view
-from etcdmesos.cluster.queries.leftovers import leftover_view_of, snapshot_of
+from etcdmesos.cluster.queries.copies import leftover_backup_name
+from etcdmesos.cluster.queries.leftovers import is_running, leftover_view_of, snapshot_of
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Leftover
 from etcdmesos.cluster.tasks.messages import executor_message
@@ -42,8 +43,7 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
         return context
     if view.export is not Sending.UNDER_WAY:
         return context  # The executor has reported the result.
-    max_bytes = MAX_SHARE_OF_DISK * settings.disk * 2**20  # `disk` is in MiB
-    if snapshot.size > max_bytes:
+    if not _fits_in_sandbox(model, snapshot.size):
         return context
     if context.now < view.upload_at:
         return context.wake_by(view.upload_at)
@@ -60,6 +60,24 @@ def ask_for_export(context: Context, leftover: Leftover) -> Context:
     resend_at = context.now + settings.order_again
     context = update_leftover_view(context, leftover, upload_at=resend_at).wake_by(resend_at)
     return context.emit(executor_message(leftover.member, command))
+
+
+def _fits_in_sandbox(model: Model, size: int) -> bool:
+    return size <= MAX_SHARE_OF_DISK * model.settings.disk * 2**20  # `disk` is in MiB
+
+
+def is_being_prepared(model: Model, leftover: Leftover) -> bool:
+    """Return whether a former member's data is being read, or copied to where operators get it."""
+    is_settled = leftover.failure or leftover.removed_as_corrupt or leftover.has_no_lost_writes
+    is_active = model.phase in ("healthy", "degraded", "reconfiguring")
+    if is_settled or leftover_backup_name(model, leftover) or not is_active:
+        return False
+    snapshot, view = snapshot_of(model, leftover), leftover_view_of(model, leftover)
+    if snapshot is None or not leftover.member.volume_size:
+        return snapshot is None and is_running(model, leftover)
+    if model.settings.backups is None:
+        return view.export is Sending.UNDER_WAY and _fits_in_sandbox(model, snapshot.size)
+    return model.backups.catalogue is not None and not view.upload_failure
 
 
 def snapshot_download_path(model: Model, leftover: Leftover) -> str:

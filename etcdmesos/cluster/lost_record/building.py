@@ -98,6 +98,7 @@ def empty_record(model: Model, inventory: MesosInventory) -> Record:
         auto_compaction=settings.auto_compaction or earlier_compaction,
         doubtful_volumes=former.doubtful_volumes,
         operations=former.operations,
+        revoked=former.revoked,
         config=former.config,
         settings_unknown_before=generation if lacks_settings else 0,
         backup_target=former.backup_target or settings.backup_target,

@@ -4,9 +4,11 @@ from attrs import evolve
 
 from etcdmesos.cluster.queries.expiry import certificate_view
 from etcdmesos.cluster.queries.members import reachable_members
+from etcdmesos.cluster.queries.revocations import lacks_revocations
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.observations import CertificateView
 from etcdmesos.cluster.state.record import Member
+from etcdmesos.cluster.steps.revocations import add_revocations
 from etcdmesos.cluster.tasks.messages import executor_message
 from etcdmesos.protocol.orders import CertificateReport, DescribeCertificates
 
@@ -56,7 +58,7 @@ def _poll_interval(model: Model, view: CertificateView, now: float) -> float:
 
 
 def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bool:
-    """Return whether the member needs a new certificate, and may accept one from this scheduler."""
+    """Return whether the member needs a new certificate or revocation list, and may accept it."""
     tls = model.settings.tls
     expiry = report.expiry
     unix_now = model.unix_time(now)
@@ -69,7 +71,7 @@ def _renewal_may_help(model: Model, report: CertificateReport, now: float) -> bo
     # etcd judges by the agent's time (`report.clock`), which may be ahead of ours.  A certificate
     # is usable until it expires, or all the CAs that verify it do.
     expired_by_agent_clock = expiry.usable_until < report.clock
-    return overdue or expired_by_agent_clock
+    return overdue or expired_by_agent_clock or lacks_revocations(model, report)
 
 
 def handle_certificate_report(
@@ -81,4 +83,5 @@ def handle_certificate_report(
         return context
     offset = report.clock - context.model.unix_time(context.now)
     view = evolve(view, report=report, clock_offset=offset)
+    context = add_revocations(context, report.revoked)
     return context.update_task_view(member.tasks[-1].id, certificates=view)

@@ -102,6 +102,7 @@ def begin_rebuild(context: Context) -> Context:
             operations=record.operations,
             auto_compaction=record.auto_compaction,
             config=record.config,
+            revoked=record.revoked,
             backup_target=record.backup_target,
         )
     # What was read from the master and from etcd may be outdated too.  The master is read again a

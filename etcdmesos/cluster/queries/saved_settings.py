@@ -32,6 +32,7 @@ class SavedSettings:
     size: int = 0
     auto_compaction: str = ""
     changes: int = 0
+    revoked: tuple[str, ...] = ()
 
 
 def settings_to_save(record: Record) -> dict[str, Any]:
@@ -43,6 +44,7 @@ def settings_to_save(record: Record) -> dict[str, Any]:
         size=min(record.target_size, MAX_CLUSTER_SIZE),
         auto_compaction=record.auto_compaction,
         changes=record.settings_changes,
+        revoked=record.revoked,
     )
     return dict(_converter.unstructure(saved))
 

@@ -5,7 +5,7 @@ its handler saves it in the record.  The planners then carry it out.  A command'
 
 - the precondition, `..._blocker`, which returns the `Reason` for refusing the request, or None;
 - the handler, which is the chart's action for the request, and answers through `replies.py`;
-- the dry run, if there is one, which describes what the handler would do and changes nothing;
+- a description for the dry run, `dry_run_of_...`, unless the handler's answer says enough;
 - the end condition, `..._result`, unless the request is complete as soon as it is accepted.  It
   decides both what the history records and when `etcd-mesos-ctl -wait` returns.
 
@@ -16,5 +16,5 @@ To add a command:
 3. Add transitions to `statecharts/cluster.yaml`: the handler in the phases that allow the request,
    and `refuse` in the others.
 4. Add a row to `adapters/admin/operations.py`, a method to `client/admin.py`, and a command to
-   `cli/ctl`.
+   `cli/ctl`.  The fields of its `Command` give it the dry run, the question and the waiting.
 """

@@ -30,7 +30,7 @@ def _accept_data_loss(context: Context) -> Context:
     record = context.model.record
     if not (losses := unacknowledged_losses(record)):
         hint = f", but {reason}" if (reason := other_target_warning(context.model)) else ""
-        return reply_accepted(context, f"there is no data loss to acknowledge{hint}")
+        return reply_accepted(context, f"there is no data loss to acknowledge{hint}", changed=False)
     context = context.update_record(
         doubtful_rebuild_at=0.0,
         reseeds=tuple(evolve(reseed, unacknowledged=False) for reseed in record.reseeds),
@@ -44,7 +44,8 @@ def _accept_backup_target(context: Context) -> Context:
     """Save that the cluster's backups are now at this scheduler's target, or that it has none."""
     model, target = context.model, context.model.settings.backup_target
     if not has_other_target(model):
-        return reply_accepted(context, "nothing to do: this scheduler has the cluster's target")
+        answer = "nothing to do: this scheduler has the cluster's target"
+        return reply_accepted(context, answer, changed=False)
     context = context.update_record(backup_target=target, newest_backup="", backups_unknown=False)
     # A check that is already running began before this change, so it is `outdated`.
     context = context.update(checks=evolve(model.checks, due_at=context.now, outdated=True))

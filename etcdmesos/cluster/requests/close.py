@@ -108,7 +108,7 @@ def handle_close(context: Context) -> Context:
     change_log_writer = require_fresh_users_read(model.follower)
     context = context.update(follower=change_log_writer)
     context = decide(CLOSURE, context, CloseAccepted())  # the closure's state machine takes over
-    return reply_accepted(context, answer)
+    return reply_accepted(context, answer, changed=context.model.record != model.record)
 
 
 def dry_run_of_close(model: Model, now: float) -> dict[str, Any]:
@@ -186,7 +186,7 @@ def handle_reopen(context: Context) -> Context:
     if blocker := request_blocker(model) or reopen_blocker(model, force=force):
         return reply_refused(context, blocker)
     if model.record.closure is None:
-        return reply_accepted(context, "nothing to do: the cluster is not closed")
+        return reply_accepted(context, "nothing to do: the cluster is not closed", changed=False)
     if _has_no_mark(model):
         return reply_accepted(decide(CLOSURE, context, ReopenForced()), "cancelled the uninstall")
     if force:
@@ -198,7 +198,8 @@ def handle_reopen(context: Context) -> Context:
         "removing the closed mark at the backup target, then allowing writes; warning: "
         f"{TWO_CLUSTERS_WARNING}"
     )
-    return reply_accepted(decide(CLOSURE, context, ReopenAccepted()), answer)
+    context = decide(CLOSURE, context, ReopenAccepted())
+    return reply_accepted(context, answer, changed=context.model.record != model.record)
 
 
 def dry_run_of_reopen(model: Model, *, force: bool) -> dict[str, Any]:

@@ -25,9 +25,15 @@ def costs(before: Model, after: Model) -> Iterator[str]:
         yield f"Mesos kills the cluster after {exact_duration(limit)} without a scheduler"
 
 
+def deleted_backups(before: Model, after: Model) -> set[str]:
+    """Return the names of the backups that only the settings of `after` would delete."""
+    if after.settings.backups is None:
+        return set()
+    return set(expired_backups(after)).difference(expired_backups(before))
+
+
 def _backup_costs(before: Model, after: Model) -> Iterator[str]:
-    old, new = before.settings, after.settings
-    expired = set(expired_backups(after)).difference(expired_backups(before))
+    old, new, expired = before.settings, after.settings, deleted_backups(before, after)
     times = [backup.taken_at for backup in backups(after) if backup.name in expired]
     if times:
         count = f"{len(times)} backup{'s' * (len(times) > 1)}"

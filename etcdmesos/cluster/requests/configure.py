@@ -25,7 +25,7 @@ from etcdmesos.cluster.replies import (
     reply_refused,
     request_blocker,
 )
-from etcdmesos.cluster.requests.config_costs import costs
+from etcdmesos.cluster.requests.config_costs import costs, deleted_backups
 from etcdmesos.cluster.requests.config_difference import Difference
 from etcdmesos.cluster.rollout.running import (
     has_rollout_of_other_settings,
@@ -56,6 +56,7 @@ def dry_run_of_config(model: Model, now: float, request: ConfigAsked) -> dict[st
     fields = {**difference.to_json(), "version": settings_version(model)}
     if blocker := phase_blocker(model.phase, type(request)) or _blocker(model, after, request, now):
         return refused_dry_run(blocker, *difference.lines()) | fields | {"changed": False}
+    fields["deleted_backups"] = sorted(deleted_backups(model, after))
     return {"refused": "", "lines": [*difference.lines(), *_consequences(model, after)], **fields}
 
 

@@ -102,7 +102,8 @@ def handle_declare_dead(context: Context) -> Context:
     answer = f"declared {', '.join(names)} dead"
     if searching:
         answer += f"; the search for the data of {', '.join(searching)} finishes first"
-    return reply_accepted(stop_waiting_for_data(context, names), answer)
+    context = stop_waiting_for_data(context, names)
+    return reply_accepted(context, answer, changed=context.model != model)
 
 
 def declared_dead_statuses(record: Record, names: Iterable[str]) -> list[TaskStatus]:

@@ -42,7 +42,7 @@ def handle_defrag(context: Context) -> Context:
         return reply_refused(context, blocker)
     run_compacts = model.defrag is not None and not model.defrag.early  # early runs do not compact
     if run_compacts and (progress := defrag.current_defrag_step(model)):
-        return reply_accepted(context, str(progress))
+        return reply_accepted(context, str(progress), changed=False)
     if blocker := defrag_blocker(model, context.now):
         return reply_refused(context, blocker)
     context = defrag.start_full_defrag(context)

@@ -20,6 +20,7 @@ from etcdmesos.cluster.requests import (
     resize,
     restart,
     restore,
+    revoke,
     rollout,
     uninstall,
 )
@@ -43,6 +44,7 @@ MODULES = (
     resize,
     restart,
     restore,
+    revoke,
     rollout,
     uninstall,
 )

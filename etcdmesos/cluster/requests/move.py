@@ -50,8 +50,9 @@ def handle_move_in(context: Context) -> Context:
     elif model.record.move is not None:
         answer = "all members will stay on Mesos"
     else:
-        return reply_accepted(context, "nothing to do: all members run on Mesos")
-    return reply_accepted(decide(MOVE, reset_failed_learners(context), MoveInAccepted()), answer)
+        return reply_accepted(context, "nothing to do: all members run on Mesos", changed=False)
+    context = decide(MOVE, reset_failed_learners(context), MoveInAccepted())
+    return reply_accepted(context, answer, changed=context.model != model)
 
 
 def move_in_result(
@@ -113,7 +114,7 @@ def handle_move_out(context: Context) -> Context:
     context = decide(MOVE, context, MoveOutAccepted())
     if not new_member:
         answer = "members on Mesos will be removed once external members have caught up"
-        return reply_accepted(context, answer)
+        return reply_accepted(context, answer, changed=context.model.record != model.record)
     name, _, peer_url = new_member.partition("=")
     answer = f"adding {name} to etcd's member list: start it with the command that status will show"
     return reply_accepted(

@@ -6,6 +6,7 @@ from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, succeeded
 from etcdmesos.cluster.state import events as e
+from etcdmesos.cluster.state.cluster_config import TEN_YEARS
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Pause
 from etcdmesos.statemachine.context import event_of
@@ -17,8 +18,8 @@ def pause_request_blocker(model: Model, seconds: float) -> Reason | None:
     """Return why the scheduler cannot be paused for `seconds`, or None."""
     if not model.record.served:
         return refusal("not now: the cluster has not served yet")
-    if seconds < 0:
-        return refusal(f"seconds must be 0 (until resumed) or more, not {seconds}")
+    if not 0 <= seconds <= TEN_YEARS:
+        return refusal("seconds must be 0 (until resumed), or else at most ten years")
     return None
 
 
@@ -35,9 +36,10 @@ def handle_pause(context: Context) -> Context:
     pause = Pause(since=since, until=until, reason=reason)
     how_long = f"until {iso(until)}" if until else "until you resume it"
     note = "; work in progress will finish first" if model.phase != "paused" else ""
-    return reply_accepted(
-        context.update_record(pause=pause), f"pausing the scheduler {how_long}{note}"
-    )
+    answer = f"pausing the scheduler {how_long}{note}"
+    if current is not None and (current.until, current.reason) == (until, reason):
+        return reply_accepted(context, answer, changed=False)
+    return reply_accepted(context.update_record(pause=pause), answer)
 
 
 def pause_result(_order: PendingRequest, _before: Model, after: Model, now: float) -> Result | None:
@@ -58,4 +60,4 @@ def handle_resume(context: Context) -> Context:
         return reply_accepted(end_pause(context), "the scheduler has resumed")
     if adoption_stopped:
         return reply_accepted(context, "resuming the adoption")
-    return reply_accepted(context, "the scheduler is not paused")
+    return reply_accepted(context, "the scheduler is not paused", changed=False)

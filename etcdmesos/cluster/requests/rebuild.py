@@ -74,7 +74,8 @@ def handle_rebuild(context: Context) -> Context:
             model.operator_task, given_up=model.operator_task.given_up | {*request.without}
         )
         answer = f", without {', '.join(request.without)}" if request.without else ""
-        return reply_accepted(context.update(operator_task=task), f"the rebuild continues{answer}")
+        context, changed = context.update(operator_task=task), task != model.operator_task
+        return reply_accepted(context, f"the rebuild continues{answer}", changed=changed)
     if _needs_only_a_framework(model, request):
         return reply_accepted(replace_removed_framework(context), _NEW_FRAMEWORK)
     if is_new(model.record) and not (model.store.unreadable or model.rebuilding):

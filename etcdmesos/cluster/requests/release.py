@@ -67,7 +67,7 @@ def handle_release(context: Context) -> Context:
     answer = f"released the data of {', '.join(names)}: it will be deleted"
     if doubtful := ", ".join(filter(record.doubtful_volume, names)):
         answer += f", except the volume of {doubtful}, which may hold another owner's data"
-    return reply_accepted(context, answer)
+    return reply_accepted(context, answer, changed=context.model.record != record)
 
 
 def dry_run_of_release(model: Model, now: float, names: Sequence[str]) -> dict[str, Any]:

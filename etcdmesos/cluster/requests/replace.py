@@ -19,14 +19,14 @@ def handle_replace(context: Context) -> Context:
         return reply_refused(context, blocker)
     member = model.record.member(event.member)
     assert member is not None
+    answer = f"{member.name} will be removed once its replacement has joined"
     if event.undo:
-        context = context.update_member(evolve(member, replace_reason=""))
-        return reply_accepted(context, f"{member.name} will not be replaced")
-    context = context.update_member(evolve(member, replace_reason=BY_OPERATOR))
-    if model.member_view(member.name).disconnected_since is not None:
+        answer = f"{member.name} will not be replaced"
+    elif model.member_view(member.name).disconnected_since is not None:
         answer = f"{member.name} is not seen serving: if that lasts, it is removed first"
-        return reply_accepted(context, f"{answer}, and then replaced")
-    return reply_accepted(context, f"{member.name} will be removed once its replacement has joined")
+        answer += ", and then replaced"
+    marked = evolve(member, replace_reason="" if event.undo else BY_OPERATOR)
+    return reply_accepted(context.update_member(marked), answer, changed=marked != member)
 
 
 def replace_result(

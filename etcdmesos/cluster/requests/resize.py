@@ -40,7 +40,8 @@ def handle_resize(context: Context) -> Context:
     context = context.update(record=with_set_by_command(record, commanded))
     if size == model.record.target_size:
         state = "already has" if _has_target_size(model) else "is already being resized to"
-        return reply_accepted(context, f"nothing to do: the cluster {state} {size} members")
+        answer = f"nothing to do: the cluster {state} {size} members"
+        return reply_accepted(context, answer, changed=False)
     change = "adding" if size > model.record.target_size else "removing"
     return reply_accepted(context, f"{change} members one by one, until there are {size}")
 

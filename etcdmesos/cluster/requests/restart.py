@@ -49,9 +49,8 @@ def handle_restart(context: Context) -> Context:
     if is_down_with_data(model, member):
         answer = f"{name} is down, and will be restarted with its data and the current settings"
         return reply_accepted(_forget_failed_restarts(context, name), answer)
-    return reply_accepted(
-        context, f"{name} will be restarted with its data once all members are serving"
-    )
+    answer = f"{name} will be restarted with its data once all members are serving"
+    return reply_accepted(context, answer, changed=member.restart_reason != BY_OPERATOR)
 
 
 def _forget_failed_restarts(context: Context, name: str) -> Context:

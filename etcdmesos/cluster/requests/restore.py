@@ -151,14 +151,14 @@ def handle_rollback(context: Context) -> Context:
     if blocker := request_blocker(model) or rollback_blocker(model, context.now):
         return reply_refused(context, blocker)
     if (current := model.pending_rollback()) is not None:
-        busy = refusal(f"the cluster is already being rolled back to {current.source}")
+        busy = refusal(f"{current.source.description} is already being restored")
         return reply_refused(context, busy)
     source = _requested_source(context)
     if isinstance(source, Reason):
         return reply_refused(context, source)
     if objection := event_of(context, RestoreAsked).lease_objection:
         return reply_refused(context, refusal(objection))
-    answer = f"rolling the cluster back to {source}, after verifying it and taking an undo backup"
+    answer = f"restoring {source.description}, after verifying it and taking an undo backup"
     if source.is_latest and source.at is None and model.settings.change_log_interval:
         # Without -at, a rollback restores only the snapshot, and ignores the change log.
         answer += f"; {SNAPSHOT_ONLY_NOTICE}"
@@ -225,11 +225,13 @@ def dry_run_of_restore(
     now: float = 0.0,
     at: Moment | None = None,
     without_leased: bool | None = None,
+    older: bool = False,
 ) -> dict[str, Any]:
     """Describe what a restore would do now, without reading the backup target.
 
     `text` is the source as the operator typed it.  `over_living` allows a rollback of a running
     cluster.  `at` is the point in time to restore; END means the end of the change log.
+    `older` allows skipping a damaged backup.
     """
     # It is a rollback only in a phase that refuses the plain restore of a lost cluster.
     is_rollback = over_living and _phase_blocker(model, now) is not None
@@ -245,11 +247,17 @@ def dry_run_of_restore(
         source = evolve(parse_backup_source(model, text), at=at)
         backup = _expected_backup(model, source, is_rollback=is_rollback)
     except (BadUsage, NoSuchBackup, DamagedBackup) as error:
+        skips_it = isinstance(error, DamagedBackup) and (older or model.settings.restore.older)
+        if skips_it and source.is_latest and not blocker:
+            lines = [f"{error}: an older backup is used", *steps]
+            return {"refused": "", "lines": lines, "backup": None, "over_living": is_rollback}
         return {**refused_dry_run(blocker or refusal(str(error))), "backup": None}
     blocker = blocker or source_blocker(model, source) or moment_blocker(model, source, now)
     if warning := users_warning(model, source, backup):
         steps.append(warning)
     lines = _describe_source(model, source, backup, is_rollback=is_rollback)
+    if is_rollback and not blocker:
+        lines.append(_describe_discarded(model, at))
     result: dict[str, Any] = {"refused": "", "lines": [*lines, *steps]}
     if blocker:
         result = refused_dry_run(blocker, *lines)
@@ -257,6 +265,15 @@ def dry_run_of_restore(
     if repeat := repeat_warning(model.record.restores, source, backup):
         result.update(lines=[*result["lines"], repeat], already_restored=repeat)
     return result
+
+
+def _describe_discarded(model: Model, at: Moment | None) -> str:
+    """Say which writes a restore over the running cluster discards, and how to avoid that."""
+    return (
+        f"all writes after {at or 'the backup'} are discarded, from every key, up to the present "
+        f"revision {highest_revision(model)}; to put back only some keys, use etcd-mesos-ctl "
+        "restore -key or -prefix"
+    )
 
 
 def _expected_backup(model: Model, source: Source, *, is_rollback: bool) -> Manifest | None:

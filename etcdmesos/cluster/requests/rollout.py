@@ -12,13 +12,7 @@ from etcdmesos.cluster.backups.schedule import backup_problem
 from etcdmesos.cluster.membership.expiry import certificate_blocker
 from etcdmesos.cluster.queries.former_settings import UNDONE, undo_blocker
 from etcdmesos.cluster.reason import Code, Reason, refusal
-from etcdmesos.cluster.replies import (
-    phase_blocker,
-    refused_dry_run,
-    reply_accepted,
-    reply_refused,
-    request_blocker,
-)
+from etcdmesos.cluster.replies import reply_accepted, reply_refused, request_blocker
 from etcdmesos.cluster.requests.order import PendingRequest, Result, failed, succeeded
 from etcdmesos.cluster.rollout.running import (
     outdated_voters,
@@ -30,7 +24,7 @@ from etcdmesos.cluster.rollout.running import (
 from etcdmesos.cluster.state.events import RolloutAsked
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.settings import RollingUpdate
-from etcdmesos.cluster.status.rollout import lockout_warnings, rollout_reasons
+from etcdmesos.cluster.status.rollout import lockout_warnings, rollout_reasons, rollout_state
 from etcdmesos.statemachine.context import event_of
 
 ACTIONS = ("start", "pause", "resume", "stop", "undo")
@@ -56,7 +50,8 @@ def handle_rollout(context: Context) -> Context:
     paused = event.action == "pause"
     answer = "paused the rollout until you resume it" if paused else "resumed the rollout"
     rollout = evolve(model.record.rollout, paused=paused)
-    return reply_accepted(context.update_record(rollout=rollout), answer)
+    changed = rollout != model.record.rollout
+    return reply_accepted(context.update_record(rollout=rollout), answer, changed=changed)
 
 
 def _control_blocker(model: Model, action: str) -> Reason | None:
@@ -106,7 +101,8 @@ def _start(context: Context, *, without_backup: bool) -> Context:
     model = context.model
     if blocker := _start_blocker(model, context.now, without_backup=without_backup):
         if blocker.code is Code.UP_TO_DATE:
-            return reply_accepted(remove_rollout(context), f"nothing to do: {blocker}")
+            answer = f"nothing to do: {blocker}"
+            return reply_accepted(remove_rollout(context), answer, changed=False)
         return reply_refused(context, blocker)
     names = ", ".join(outdated_voters(model)) or "the last member"
     rollout = model.record.rollout
@@ -118,7 +114,8 @@ def _start(context: Context, *, without_backup: bool) -> Context:
         answer = f"continuing to update {names}, even if backups fail"
     else:
         answer = f"already updating {names}"
-    return reply_accepted(context, "; ".join([answer, *map(str, lockout_warnings(model))]))
+    answer = "; ".join([answer, *map(str, lockout_warnings(model))])
+    return reply_accepted(context, answer, changed=context.model.record.rollout != rollout)
 
 
 def _undo(context: Context) -> Context:
@@ -127,7 +124,7 @@ def _undo(context: Context) -> Context:
     if rollout is not None and rollout.undone and rollout.stop_reason in ("", UNDONE):
         # An undo was requested before: it is still running (""), or is complete (UNDONE).
         state = "has been undone" if rollout.stop_reason else "is already being undone"
-        return reply_accepted(context, f"the rollout {state}")
+        return reply_accepted(context, f"the rollout {state}", changed=False)
     if blocker := undo_blocker(context.model):
         return reply_refused(context, blocker)
     context = start_rollout_undo(context)
@@ -137,14 +134,11 @@ def _undo(context: Context) -> Context:
 
 def dry_run_of_rollout(model: Model, now: float) -> dict[str, Any]:
     """Describe which members differ from the settings, and how."""
-    lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated_voters(model).items()]
+    outdated = outdated_voters(model)
+    lines = [f"{name}: {', '.join(changes)}" for name, changes in outdated.items()]
     lines += [str(reason) for reason in (*lockout_warnings(model), *rollout_reasons(model, now))]
-    rollout = model.record.rollout
-    if rollout is not None and not rollout.stop_reason:
-        return {"refused": "a rollout is already in progress", "lines": lines}
-    if blocker := phase_blocker(model.phase, RolloutAsked) or rollout_blocker(model):
-        return refused_dry_run(blocker, *lines)
-    return {"refused": "", "lines": lines}
+    members = [{"name": name, "changes": list(changes)} for name, changes in outdated.items()]
+    return {"refused": "", "lines": lines, "state": rollout_state(model), "members": members}
 
 
 def rollout_result(

@@ -114,11 +114,12 @@ def handle_uninstall(context: Context) -> Context:
         closure = context.model.record.closure
         assert closure is not None
         context = context.update_record(closure=evolve(closure, then_uninstall=True))
-        return reply_accepted(context, f"{answer}; {_LAST_BACKUP}")
+        changed = context.model.record != model.record
+        return reply_accepted(context, f"{answer}; {_LAST_BACKUP}", changed=changed)
     context = context.update(record=record, operator_task=OperatorTask())
     if model.mesos.framework_removed and (record.volume_owners or record.former_volumes):
         context = replace_removed_framework(context)
-    return reply_accepted(context, answer)
+    return reply_accepted(context, answer, changed=context.model.record != model.record)
 
 
 def uninstall_result(

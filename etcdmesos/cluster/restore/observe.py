@@ -22,6 +22,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Context
 from etcdmesos.cluster.state.reseed import ReseedStage
 from etcdmesos.cluster.state.restore import Restore, RestorePoint, RestoreStage
+from etcdmesos.cluster.steps.revocations import add_revocations
 from etcdmesos.statemachine.context import event_of
 
 
@@ -45,7 +46,7 @@ def handle_backup_checked(context: Context) -> Context:
     older data than the backup, or the restore of a lost or new cluster.
     """
     event = event_of(context, e.BackupChecked)
-    context = context.update(unread_backup=None)
+    context = add_revocations(context, event.revoked).update(unread_backup=None)
     if _rollback_awaits_check(context, event.source):
         return rollback.handle_rollback_backup_checked(context, event.point)
     if newer.awaits_check_of(context.model, event.source):

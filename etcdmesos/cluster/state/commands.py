@@ -411,6 +411,8 @@ class SignCertificate(Command):
     public_key: str
     """The key in PEM, as the executor sent it."""
     contents: CertificateContents
+    revoked: tuple[str, ...] | None = None
+    """The serial numbers for a revocation list, or None if the executor takes no list."""
 
 
 # Backups

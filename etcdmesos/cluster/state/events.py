@@ -373,6 +373,9 @@ class CertificateSigned(Event):
     authorities: str
     until: float
     """When the certificate expires (Unix time)."""
+    revoked: tuple[str, ...] | None = None
+    revocation_list: str = ""
+    """The signed list of those serial numbers, in base64."""
 
 
 # Backups
@@ -441,6 +444,8 @@ class BackupChecked(Event):
     ends = c.CheckBackup
     source: Source
     point: RestorePoint
+    revoked: tuple[str, ...] = ()
+    """The revoked certificates, according to the newest backup in that folder."""
 
 
 @frozen(kw_only=True)
@@ -672,6 +677,13 @@ class ReleaseAsked(OperatorAsked):
     """Delete the kept data of these former members."""
 
     members: tuple[str, ...]
+
+
+@frozen(kw_only=True)
+class RevokeAsked(OperatorAsked):
+    """Have the members reject the client certificate with this serial number."""
+
+    serial: str
 
 
 @frozen(kw_only=True)

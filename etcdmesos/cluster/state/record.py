@@ -545,6 +545,8 @@ class Record:
     """
     config: ClusterConfig | None = None
     """The cluster's settings.  None lets the active scheduler supply them, until it has served."""
+    revoked: tuple[str, ...] = ()
+    """The serial numbers of the client certificates that members reject.  None is ever removed."""
     settings_changes: int = 0
     """How often commands have changed the settings.  A backup with more proves the record old."""
     settings_unknown_before: int = 0

@@ -233,6 +233,8 @@ class TlsSettings:
     """Whether new members also accept clients without TLS, and connect to each other without it."""
     authorities: tuple[str, ...] = ()
     """The short names of the CAs that members trust.  The first one signs certificates."""
+    serials: tuple[str, ...] = ()
+    """The serial numbers of those CAs."""
     until: float = math.inf
     """When the first certificate in the signing CA's chain expires (Unix time)."""
     domain: str = ""

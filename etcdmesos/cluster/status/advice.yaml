@@ -12,6 +12,9 @@ reasons:
     reseed or restore
   certificate_not_renewed: >-
     The executor's log has the cause.  Check that the scheduler has the CA that the member trusts, and check the clocks
+  revocation_ignored: >-
+    Members of an earlier version need one rollout.  Turn off `-tls-optional`, and unset any `etcd-option=client-crl-file`, before
+    that.  External members [never get the list](reference/security.md#revocation)
   expiry_unconfirmed: >-
     Start the scheduler with the CA that these members trust.  If their certificates have expired too, [restart them by
     hand](guide/security.md#when-certificates-have-expired)

@@ -8,6 +8,7 @@ from etcdmesos.cluster.queries.expiry import (
     expired_voters,
     loaded_other_ca,
 )
+from etcdmesos.cluster.queries.revocations import revocation_warning
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import StopTask
@@ -29,6 +30,8 @@ def certificate_warnings(model: Model, now: float) -> Iterator[Reason]:
     ca_expired = tls is not None and unix_now >= tls.until  # this has its own warning below
     if model.certificate_failure and not ca_expired:
         yield Reason(Code.CERTIFICATE_REFUSED, said=model.certificate_failure)
+    if warning := revocation_warning(model):
+        yield warning
     if tls is None:
         return
     if tls.until < unix_now + CA_WARNING_LIFETIMES * tls.lifetime:

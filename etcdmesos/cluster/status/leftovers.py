@@ -9,6 +9,7 @@ from typing import Any
 
 from attrs import evolve
 
+from etcdmesos.cluster.leftovers.export import is_being_prepared
 from etcdmesos.cluster.queries.agents import registering_agents
 from etcdmesos.cluster.queries.agreement import members_disagree
 from etcdmesos.cluster.queries.copies import leftover_backup_name
@@ -39,6 +40,7 @@ def leftover_stats(model: Model) -> list[dict[str, Any]]:
             "hostname": leftover.member.hostname,
             "state": _leftover_state(model, leftover),
             "released": leftover.released,
+            "preparing": is_being_prepared(model, leftover),
             "base_revision": leftover.shared_revision,
             "revision": leftover.revision or None,
             "writes": count_unique_writes(leftover),

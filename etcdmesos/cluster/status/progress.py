@@ -31,12 +31,14 @@ from etcdmesos.cluster.state.availability import State
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.phases import UNHEALTHY_PHASES, Phase
 from etcdmesos.cluster.state.record import ChangeKind, Member, Record, Rollout, Step
-from etcdmesos.cluster.state.reseed import ReseedStage
+from etcdmesos.cluster.state.reseed import CompletedReseed, ReseedStage
 from etcdmesos.cluster.state.restore import RestoreStage
 from etcdmesos.cluster.status.entry import describe_current_step
 from etcdmesos.cluster.status.restore import abandoned_restore_reason, pending_restore_reasons
 
 ROLLOUT = "rollout"
+_VERDICT_DELAY_SECONDS = 10.0
+"""A test write shows within this time that a new cluster serves."""
 
 
 @frozen
@@ -137,6 +139,13 @@ def _new_member_progress(model: Model, joining: Member | None, now: float) -> Pr
     if being_removed := _name_being_removed(record):
         return Progress("replacing a member", (f"remove {being_removed}", *add_steps), steps_done=0)
     done = 0 if joining is None else _add_steps_done(model, joining)
+    for recovery in record.recoveries[-1:]:
+        # The cluster has not been complete since that reseed or restore.
+        verdict = availability(model, now)
+        is_since_then = model.unix_time(verdict.since) <= recovery.at + _VERDICT_DELAY_SECONDS
+        if is_since_then and verdict.state is not State.HEALTHY:
+            name = "reseeding" if isinstance(recovery, CompletedReseed) else "restoring a backup"
+            return Progress(name, ("start a new cluster", *add_steps), 1 + done)
     # Members are numbered from 1, so one has left if more numbers were used than members exist.
     has_lost_member = record.next_member > len(record.members) + 1
     if has_lost_member and availability(model, now).state is not State.HEALTHY:

@@ -91,7 +91,7 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
     request = model.pending_rollback()
     if request is None:
         return
-    yield Reason(Code.SET_BACK_SOON, source=str(request.source))
+    yield Reason(Code.SET_BACK_SOON, source=request.source.description)
     if request.point is None:
         yield Reason(Code.CHECKING_BACKUP)
     elif (blocker := gate.blocker(model, RestoreOverRunning(), now)) is not None:

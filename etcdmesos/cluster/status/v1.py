@@ -12,6 +12,7 @@ from typing import Any
 from etcdmesos.cluster.queries.data_loss import unacknowledged_losses
 from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.mixed_versions import auth_enabled
+from etcdmesos.cluster.queries.revocations import members_without_revocations
 from etcdmesos.cluster.reason import join_reasons
 from etcdmesos.cluster.state.codec import encode
 from etcdmesos.cluster.state.model import Model
@@ -80,7 +81,12 @@ def security_json(model: Model) -> dict[str, Any]:
     This may differ from the settings until a rollout.  `authentication` is None while it
     is unknown.
     """
-    return {"tls": _tls_enforcement(model), "authentication": _auth_enforcement(model)}
+    return {
+        "tls": _tls_enforcement(model),
+        "authentication": _auth_enforcement(model),
+        "revoked": list(model.record.revoked),
+        "revocation_pending": members_without_revocations(model),
+    }
 
 
 def _tls_enforcement(model: Model) -> str:

@@ -56,7 +56,7 @@ def _verdict_text(model: Model, now: float) -> str:
     if current.writable is None and current.state is State.STARTING:
         return "The cluster is not ready for clients yet."
     if _may_serve_unseen(model, current.state):
-        return "Unreachable members may still serve."
+        return "Clients may be unable to write."
     answer = {True: "Clients can write", False: "Clients cannot write", None: "Cannot test writes"}
     return f"{answer[current.writable]}: {_verdict_explanation(model, now)}."
 

@@ -47,6 +47,7 @@ REQUESTS = {
     "restore -without-leased": (e.RestoreAsked, {"without_leased": True}),
     "restore -without-leased=false": (e.RestoreAsked, {"without_leased": False}),
     "resume": (e.ResumeAsked, {}),
+    "revoke 0A:bc": (e.RevokeAsked, {"serial": "abc"}),
     "rollout start -without-backup": (e.RolloutAsked, {"action": "start", "without_backup": True}),
     "rollout undo": (e.RolloutAsked, {"action": "undo"}),
     "uninstall shop": (e.UninstallAsked, {"cluster": "shop"}),

@@ -150,7 +150,9 @@ class BackupFolder:
             history, 9, Extent(after=12, last=12, since=unix_time_of(12.5), until=unix_time_of(20))
         )
 
-    def add_backup(self, history: History, revision: int, *segments: tuple[int, int]) -> None:
+    def add_backup(
+        self, history: History, revision: int, *segments: tuple[int, int], **fields
+    ) -> None:
         """Add the backup at `revision`.  Each segment ends 5 s after its last revision."""
         content, name = history.snapshots[revision], history.backup_name(revision)
         manifest = Manifest(
@@ -167,6 +169,7 @@ class BackupFolder:
             size=len(content),
             sha256=hashlib.sha256(content).hexdigest(),
             tool="test",
+            **fields,
         )
         if self._recipients:
             content = b"".join(age.encrypt([content], len(content), self._recipients)[1])

@@ -17,6 +17,7 @@ from tests.cluster.stage_history import StageWithHistory
 from tests.support.admin_stand import TOKEN, TOKENS
 
 CTL = (sys.executable, "-c", "from etcdmesos.cli.ctl import main; main()")
+CONSENT = {"ETCD_MESOS_YES": "true"}
 QUESTION = "Continue? [y/N] "
 BACKED_UP = "given healthy backups=yes\ncatalogue 60 7200"
 LOST = f"{BACKED_UP}\nfailed etcd-1 etcd-2 etcd-3"
@@ -32,15 +33,14 @@ class StageWithAdmin(StageWithHistory):
         self.operator = Operator(self._handle_event)
         self.requests: list[OperatorAsked] = []
         self.urls: list[str] = []
-        self.environment = {"ETCD_MESOS_TOKEN": TOKEN}
+        self.environment = {"ETCD_MESOS_TOKEN": TOKEN, **CONSENT}
 
     def _handle_event(self, event: Event) -> None:
         if isinstance(event, OperatorAsked):
             self.requests.append(event)
             self.feed(event)
-            self.operator.submit(
-                [x for x in self.issued_commands if isinstance(x, AnswerOperator)][-1]
-            )
+            self.answer = [x for x in self.issued_commands if isinstance(x, AnswerOperator)][-1]
+            self.operator.submit(self.answer)
 
 
 @contextmanager
@@ -74,6 +74,7 @@ def run_on_terminal(
     `answer` is typed when the confirmation prompt appears.  The command leads the terminal's
     foreground process group, unless a `shell` starts it.
     """
+    environment = {name: environment[name] for name in environment.keys() - CONSENT.keys()}
     master_fd, slave_fd = pty.openpty()
     streams = {"stdin": slave_fd, "stdout": slave_fd, "stderr": slave_fd, **streams}
     # The first terminal that a new session opens becomes its controlling terminal.

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from etcdmesos.adapters.admin.operations import OPERATIONS, parameter_fields
 from etcdmesos.cli import ctl
+from etcdmesos.cli.ctl.definition import DRY_RUN, TIMEOUT, YES
 from etcdmesos.cli.ctl.keys import ACCESS_FLAGS
 from etcdmesos.client.errors import Refused
 from etcdmesos.cluster.state import events as e
@@ -88,6 +89,7 @@ WAITS = {
     "resize 5 -wait": BACKED_UP,
     "restart etcd-2 -wait": "given healthy\nrunning etcd-2 sandbox=/etcd-2",
     "restore -wait": LOST,
+    "revoke abc -wait": "given healthy ca=a\nrunning etcd-1",
     "rollout start -wait": OUTDATED,
     "uninstall c -wait": BACKED_UP,
 }
@@ -104,19 +106,19 @@ HANDLED_BY_CTL = {
     "close": "-retry-for",
     "clusters": "DIR -machine -master -mesos-authentication-principal "
     "-mesos-authentication-secret-file -mesos-ca-file -mesos-cert-file -mesos-key-file",
-    "config": "ARG",
+    "config": "ARG -wait",
     "events": "-follow -since -type -member",
     "explain": "WORD",
     "incidents": "ID",
     "logs": "-follow",
-    "lost-writes": "NAME -key -prefix -put-back -all -overwrite -skip-leased -dry-run -snapshot",
+    "lost-writes": "NAME -key -prefix -put-back -all -overwrite -skip-leased -snapshot",
     "reopen": "-retry-for",
     "report": "FILE",
     "restore": "-overwrite-leased -skip-leased",
-    "status": "-watch -verbose",
-    "wait": "STATE -timeout",
+    "status": "-watch -verbose -check",
+    "wait": "STATE",
 }
-"""The arguments on which the program acts itself, apart from -yes and ACCESS_FLAGS."""
+"""The arguments on which the program acts itself, apart from those of many commands."""
 
 
 def run_ctl(stage, line, *flags):
@@ -208,11 +210,11 @@ def test_logs_asks_for_the_named_member_and_task(line):
 def test_every_argument_has_a_case_or_is_handled_by_the_program_itself():
     """A new flag or positional argument needs a command line in one of this file's tables.
 
-    The exceptions are -yes, the flags for access to etcd and backups, and the arguments in
-    HANDLED_BY_CTL, on which the program acts itself.
+    The exceptions are those of test_contract.py, the flags for access to etcd and backups, and the
+    arguments in HANDLED_BY_CTL, on which the program acts itself.
     """
     lines = list(map(shlex.split, (*REQUESTS, *KEY_RESTORES, *DRY_RUNS, *WAITS, *QUERIES)))
-    never_sent = {"-yes", *(f"-{flag.name}" for flag in ACCESS_FLAGS)}
+    never_sent = {f"-{flag.name}" for flag in (*ACCESS_FLAGS, YES, TIMEOUT, DRY_RUN)}
     for command in (command for command in ctl.COMMANDS if not command.offline):
         positionals = [name.rstrip("?.").upper() for name in command.positionals]
         untested = {*positionals, *(f"-{flag.name}" for flag in command.own_flags())} - never_sent

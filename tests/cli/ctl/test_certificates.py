@@ -172,8 +172,8 @@ def test_an_invalid_certificate_name_is_refused(name) -> None:
 def test_a_failed_ca_init_can_be_retried(tmp_path) -> None:
     """A key file that was left behind would block the retry."""
     command = ["ca", "init", f"-ca-key-file={tmp_path}/ca.key"]
-    with pytest.raises(BadUsage, match=r"none/ca\.crt cannot be written: No such file"):
-        ctl.run([*command, f"-ca-cert-file={tmp_path}/none/ca.crt"], {})
+    with pytest.raises(BadUsage, match=r"cannot create .*xxx: File name too long"):
+        ctl.run([*command, f"-ca-cert-file={tmp_path}/{'x' * 300}"], {})
     ctl.run([*command, f"-ca-cert-file={tmp_path}/ca.crt"], {})
 
 

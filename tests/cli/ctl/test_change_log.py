@@ -6,15 +6,18 @@ import os
 import shlex
 import subprocess
 import sys
-from contextlib import closing
+import time
+from contextlib import closing, nullcontext
 from pathlib import Path
 
 import pytest
 from attrs import evolve
 
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.backups.changes import Extent
 from etcdmesos.backups.source import Source
 from etcdmesos.cli import ctl
+from etcdmesos.client.errors import BackupOverdue
 from etcdmesos.cluster.state.commands import CheckBackup
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import iso
@@ -55,7 +58,7 @@ def run(capsys, backup_folder):
 
     def run_command(*words, flags=backup_folder.flags):
         capsys.readouterr()
-        ctl.run([*words, *flags], {})
+        ctl.run([*words, *flags], {"ETCD_MESOS_YES": "true"})
         return capsys.readouterr().out
 
     return run_command
@@ -363,6 +366,8 @@ def test_keys_are_restored_to_their_values_at_a_point_in_time(run, backup_folder
         }
         with closing(Server({"/stats": LEADER, "/v1/status": status})) as leader:
             words = ("restore", "-prefix=/orders/", "-delete-newer", f"-admin={leader.address}")
+            assert "add -without-backup" in error_of(run, *words)
+            words += ("-without-backup",)
             file = f"file://{backup_folder.folder}/{first.backup_name(9)}.db"
             plain = tmp_path / "plain.db"
             plain.write_bytes(first.snapshots[9])
@@ -584,3 +589,27 @@ def test_the_changes_command_exits_cleanly_if_its_output_pipe_is_closed(backup_f
     with open(writing, "wb") as pipe:
         process = subprocess.run(command, stdout=pipe, stderr=subprocess.PIPE, timeout=LIMIT)
     assert (process.returncode, process.stderr) == (0, b"")
+
+
+@pytest.mark.parametrize(
+    ("intervals", "closed", "name", "overdue"),
+    [
+        (1.9, False, "", False),
+        (2.1, False, "", True),
+        (2.1, True, "", False),
+        (2.1, False, 2, False),
+    ],
+)
+def test_verify_fails_if_the_newest_backup_is_overdue(
+    tmp_path, first, capsys, intervals, closed, name, overdue
+):
+    """The backup is `intervals` times as old as the backup interval that it has stored."""
+    folder, age = BackupFolder(tmp_path / "other"), time.time() - unix_time_of(2)
+    folder.add_backup(first, 2, settings={"config": {"backup_interval": age / intervals}})
+    times = {"since": unix_time_of(2), "until": unix_time_of(6)}
+    folder.add_segment(first, 2, Extent(after=2, last=5, closed=closed, **times))
+    named = [first.backup_name(name)] if name else []
+    with pytest.raises(BackupOverdue) if overdue else nullcontext():
+        ctl.run(["backup", "verify", *named, "-o=json", *folder.flags], {})
+    result = json.loads(capsys.readouterr().out)
+    assert (result["taken_at"], result["overdue"]) == (iso(unix_time_of(2)), overdue)

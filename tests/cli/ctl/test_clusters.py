@@ -62,7 +62,10 @@ def test_uninstall_accepts_the_name_that_the_clusters_command_prints(
             url = f"http://{running.address}"
             mesos.bodies = master_responses(framework(url, task(1, url)))
             name = list_clusters().splitlines()[1].split()[0]
-            ctl.run([f"-admin={running.address}", "uninstall", name], {"ETCD_MESOS_TOKEN": TOKEN})
+            ctl.run(
+                [f"-admin={running.address}", "uninstall", name, "-yes"],
+                {"ETCD_MESOS_TOKEN": TOKEN},
+            )
             assert running.runtime.model.record.uninstalling
         capsys.readouterr()
         (down,) = json.loads(list_clusters("-o=json"))["clusters"]

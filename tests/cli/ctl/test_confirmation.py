@@ -5,7 +5,9 @@ from contextlib import closing
 from functools import partial
 
 import pytest
+from attrs import evolve
 
+from etcdmesos.cluster.configuration import after_applying
 from tests.adapters.locator.servers import Server
 from tests.cli.ctl.operating import BACKED_UP, LOST, QUESTION, cluster_after, run_on_terminal
 from tests.support.real_etcd import etcd_cluster, etcdctl
@@ -32,11 +34,14 @@ DESTRUCTIVE_COMMANDS = {
     "declare-dead etcd-2": (NO_QUORUM, "only on etcd-2 can be lost"),
     "release etcd-1": (VOLUMES_KEPT, "deletes the data of etcd-1"),
     "defrag": (BACKED_UP, "all earlier revisions"),
-    "reopen -force": (BACKED_UP, "can lose new writes"),
+    "reopen -force": ("given-logged\nclose", "can lose new writes"),
     "uninstall c": ("given healthy", "no backup of cluster c"),
     "uninstall c -wait -without-backup": (VOLUMES_KEPT, "would be destroyed, and its data deleted"),
     "rebuild -force": (BACKED_UP, "the stored record is archived"),
-    "forget c": (BACKED_UP, "the backups of cluster c are kept"),
+    "forget c": (
+        f"{BACKED_UP}\nframework-refused Framework has been removed",
+        "the backups of cluster c are kept",
+    ),
 }
 """The story before each command, and text that the command must print before its prompt."""
 
@@ -72,21 +77,12 @@ def test_only_yes_confirms_even_if_the_output_is_redirected(answer, confirmed):
 
 
 @pytest.mark.parametrize(
-    ("command", "streams", "phase"),
-    [
-        ("restore -yes", {}, "restoring"),
-        ("restore", {"stdin": subprocess.DEVNULL}, "restoring"),
-        ("restore", {"stderr": subprocess.DEVNULL}, "restoring"),
-        ("restore -dry-run", {}, "lost"),
-    ],
+    ("command", "phase"), [("restore -yes", "restoring"), ("restore -dry-run", "lost")]
 )
-def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
-    """All members are lost, so the phase is "lost" until a restore starts.
-
-    The command takes a redirected stdin or stderr as a sign of a script.
-    """
+def test_yes_and_dry_runs_need_no_confirmation(command, phase):
+    """All members are lost, so the phase is "lost" until a restore starts."""
     with cluster_after(LOST) as cluster:
-        status, screen = run_on_terminal(cluster.environment, command, **streams)
+        status, screen = run_on_terminal(cluster.environment, command)
     assert QUESTION not in screen
     assert (status, cluster.model.phase) == (0, phase)
 
@@ -95,21 +91,20 @@ def test_scripts_and_dry_runs_need_no_confirmation(command, streams, phase):
     ("mode", "line", "prompts"),
     [
         pytest.param("-ic", '"$@"', True, id="interactive"),
-        pytest.param("-ic", '"$@" | cat', True, id="interactive pipeline"),
-        pytest.param("-c", '"$@"', False, id="script"),
+        pytest.param("-ic", '"$@" 2>&1 | tee /dev/null', True, id="pipeline"),
+        pytest.param("-ic", 'yes | "$@"', True, id="piped answer"),
+        pytest.param("-c", '"$@" </dev/null &>/dev/null', True, id="script"),
         pytest.param("-c", 'setsid -w "$@"', False, id="no controlling terminal"),
+        pytest.param("-c", 'timeout 60 "$@"', False, id="background"),
     ],
 )
-def test_only_a_command_run_from_an_interactive_shell_prompts(mode, line, prompts):
-    """All members are lost, so the phase is "lost" until a restore starts.
-
-    The shell runs the command as "$@", and the test answers "n" if there is a prompt.
-    """
-    shell = ("bash", "--norc", "+o", "history", mode, f"{line}; exit", "bash")
+def test_a_command_asks_on_the_terminal_or_else_does_nothing(mode, line, prompts):
+    """The shell runs a restore as "$@", and the test answers "n" if there is a prompt."""
+    shell = ("bash", "--norc", "+o", "history", mode, f"set -o pipefail; {line}; exit", "bash")
     with cluster_after(LOST) as cluster:
-        _, screen = run_on_terminal(cluster.environment, "restore", shell=shell)
-    assert (QUESTION in screen) == prompts
-    assert cluster.model.phase == ("lost" if prompts else "restoring")
+        status, screen = run_on_terminal(cluster.environment, "restore", shell=shell)
+    assert (QUESTION in screen, status) == (prompts, 1 if prompts else 2)
+    assert cluster.requests == []
 
 
 def test_a_command_that_cannot_run_fails_without_prompting_for_confirmation():
@@ -129,7 +124,7 @@ def test_a_command_that_cannot_run_fails_without_prompting_for_confirmation():
 @pytest.mark.parametrize(
     ("command", "summary"),
     [
-        ("restore file://{} -prefix=/", "1 changed key"),
+        ("restore file://{} -prefix=/ -without-backup", "1 changed key"),
         ("lost-writes old -snapshot={} -put-back -all -overwrite", "to overwrite: 1"),
     ],
 )
@@ -155,3 +150,15 @@ def test_keys_are_overwritten_only_after_confirmation(tmp_path, command, summary
                 )
                 assert summary in screen.partition(QUESTION)[0]
                 assert run_etcdctl("get", "/a", "--print-value-only") == value
+
+
+def test_a_change_of_settings_needs_consent_only_if_it_deletes_backups():
+    """A script resets the settings to the scheduler's own, which keep a day of backups."""
+    for ages, status in (("60", 0), (" ".join(map(str, range(60, 100000, 1800))), 2)):
+        with cluster_after(f"given healthy backups=yes\ncatalogue {ages}") as cluster:
+            model = cluster.model
+            config = evolve(model.record.config, backup_keep="30d")
+            cluster.model = after_applying(model, config)
+            shell = ("setsid", "-w")
+            assert run_on_terminal(cluster.environment, "config reset", shell=shell)[0] == status
+            assert (cluster.model.record.config == config) is bool(status)

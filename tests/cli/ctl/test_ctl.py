@@ -70,7 +70,7 @@ def test_a_standby_shows_the_stored_state_and_names_the_active_scheduler(
     assert HOLDER in output
     assert "only shows the stored state" in output
     with pytest.raises(Refused, match=re.escape(HOLDER)):
-        ctl.run(["-admin", standby.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
+        ctl.run(["-admin", standby.address, "forget", "c", "-yes"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
 def test_commands_follow_a_standby_to_the_active_scheduler(
@@ -86,7 +86,7 @@ def test_commands_follow_a_standby_to_the_active_scheduler(
         assert "only shows the stored state" not in capsys.readouterr().out
         # Only the active scheduler gives this answer.
         with pytest.raises(Refused, match="Mesos has not removed the framework"):
-            ctl.run(["-admin", other.address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
+            ctl.run(["-admin", other.address, "forget", "c", "-yes"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
 def test_a_standby_whose_host_name_starts_with_https_is_not_assumed_to_use_tls(leader, monkeypatch):
@@ -98,7 +98,7 @@ def test_a_standby_whose_host_name_starts_with_https_is_not_assumed_to_use_tls(l
         address = standby.address.replace("127.0.0.1", "https-1.localhost")
         # Only the active scheduler gives this answer.
         with pytest.raises(Refused, match="Mesos has not removed the framework"):
-            ctl.run(["-admin", address, "forget", "c"], {"ETCD_MESOS_TOKEN": TOKEN})
+            ctl.run(["-admin", address, "forget", "c", "-yes"], {"ETCD_MESOS_TOKEN": TOKEN})
 
 
 def test_the_admin_flag_accepts_urls(leader: Scheduler, capsys: pytest.CaptureFixture[str]) -> None:
@@ -262,11 +262,13 @@ def test_a_mutating_command_sends_the_admin_token_from_a_file_or_the_environment
     file.write_text(TOKEN + "\n")
     flags = [f"-token-file={file}", f"-admin={leader.address}"]
     with pytest.raises(Refused, match="Mesos has not removed the framework"):
-        ctl.run([*flags, "forget", "c"] if flags_first else ["forget", *flags, "c"], {})
+        ctl.run(
+            [*flags, "forget", "c", "-yes"] if flags_first else ["forget", *flags, "c", "-yes"], {}
+        )
     with pytest.raises(Refused, match="the token is wrong: ETCD_MESOS_TOKEN does not match"):
-        ctl.run(["forget", "c", *flags[1:]], {"ETCD_MESOS_TOKEN": TOKEN + "x"})
+        ctl.run(["forget", "c", "-yes", *flags[1:]], {"ETCD_MESOS_TOKEN": TOKEN + "x"})
     with pytest.raises(BadUsage, match="needs the token"):
-        ctl.run(["forget", "c", *flags[1:]], {})
+        ctl.run(["forget", "c", "-yes", *flags[1:]], {})
     assert capsys.readouterr().out == ""
 
 
@@ -278,7 +280,7 @@ def test_status_works_even_if_the_token_file_is_unreadable(
     ctl.run(["status"], environment)
     assert "c: unknown" in capsys.readouterr().out
     with pytest.raises(BadUsage, match=rf"-token-file={tmp_path}: Is a directory"):
-        ctl.run(["forget", "c"], environment)
+        ctl.run(["forget", "c", "-yes"], environment)
 
 
 def test_restoring_a_missing_file_is_refused_at_once(leader: Scheduler, tmp_path: Path) -> None:
@@ -286,12 +288,12 @@ def test_restoring_a_missing_file_is_refused_at_once(leader: Scheduler, tmp_path
     # The token is quoted, because Docker keeps the quotes of an environment file.
     environment = {"ETCD_MESOS_TOKEN": f'"{TOKEN}"', "ETCD_MESOS_ADMIN": leader.address}
     with pytest.raises(Refused, match=r"/.*/nope does not exist on this scheduler's host"):
-        ctl.run(["restore", f"file://{tmp_path}/nope"], environment)
+        ctl.run(["restore", "-yes", f"file://{tmp_path}/nope"], environment)
     (tmp_path / "last week" / "prod").mkdir(parents=True)
     for path in ("last week", "last%20week", "last%20week/prod/latest"):
         # These paths pass the check.  The scheduler refuses only because it has no Mesos master.
         with pytest.raises(Refused, match="not now"):
-            ctl.run(["restore", f"file://{tmp_path}/{path}"], environment)
+            ctl.run(["restore", "-yes", f"file://{tmp_path}/{path}"], environment)
 
 
 def test_uninstall_starts_and_prints_the_schedulers_response(
@@ -299,7 +301,7 @@ def test_uninstall_starts_and_prints_the_schedulers_response(
 ) -> None:
     with scheduler() as running:
         environment = {"ETCD_MESOS_TOKEN": TOKEN, "ETCD_MESOS_ADMIN": running.address}
-        ctl.run(["uninstall", "c"], environment)
+        ctl.run(["uninstall", "c", "-yes"], environment)
         assert running.runtime.model.record.uninstalling
     assert capsys.readouterr().out.startswith("cluster c:\nuninstalling cluster c: ")
 
@@ -313,13 +315,14 @@ def test_declare_dead_refuses_an_unknown_member(
     Only the dry run works without a token.
     """
     environment = {"ETCD_MESOS_ADMIN": leader.address}
-    ctl.run(["declare-dead", *arguments], environment)
     refused = "there is no member etcd-1; the members are: none"
+    with pytest.raises(Refused, match=refused):
+        ctl.run(["declare-dead", *arguments], environment)
     assert capsys.readouterr().out == f"cluster c:\nnothing would be done: {refused}\n"
     with pytest.raises(BadUsage, match="needs the token"):
-        ctl.run(["declare-dead", "etcd-1"], environment)
+        ctl.run(["declare-dead", "etcd-1", "-yes"], environment)
     with pytest.raises(Refused, match="not now: waiting for the Mesos master|" + refused):
-        ctl.run(["declare-dead", "etcd-1"], {**environment, "ETCD_MESOS_TOKEN": TOKEN})
+        ctl.run(["declare-dead", "etcd-1", "-yes"], {**environment, "ETCD_MESOS_TOKEN": TOKEN})
 
 
 def test_cancelling_a_restore_is_refused_if_none_is_in_progress(leader: Scheduler) -> None:
@@ -347,7 +350,7 @@ def test_the_error_names_every_address_if_no_scheduler_responds() -> None:
         (["-admin=x:0", "status"], "'x:0' is not host:port"),
         (["-admin=x y:1", "status"], "'x y:1' is not host:port"),
         (["uninstall"], "NAME"),
-        (["restore", "-cancel", "-dry-run"], "-cancel cannot be used with -dry-run"),
+        (["restore", "-cancel", "-older"], "-cancel cannot be used with -older"),
         (["restore", "-cancel", "latest"], "-cancel takes no SOURCE"),
         (["declare-dead", "-dry-run"], "NAME"),
         (["uninstall", "a", "b"], "b"),

@@ -1,5 +1,7 @@
 """`etcd-mesos-ctl restore -prefix` in unusual setups."""
 
+import json
+import threading
 from contextlib import closing
 from functools import partial
 
@@ -9,6 +11,7 @@ from etcdmesos.adapters.certificates.identity import identity_from_files
 from etcdmesos.adapters.etcd.gateway import Gateway, GatewayError
 from etcdmesos.cli import ctl
 from etcdmesos.client.connection import Connection
+from etcdmesos.client.errors import KeyRestoreFailed, WaitTimeout
 from etcdmesos.client.location import RepositoryConfig, with_folder
 from tests.adapters.locator.servers import Server
 from tests.support.real_etcd import REQUEST_TIMEOUT, EtcdProcess, etcd_cluster, etcdctl
@@ -46,14 +49,15 @@ def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
             run_etcdctl("del", "/a")
             flags = [f"-{name}={file}" for name, file in files.items()]
             source = f"file://{tmp_path}/last%20week.db"
-            ctl.run([f"-admin={scheduler.address}", "restore", source, "-prefix=/", *flags], {})
+            unattended = ("-prefix=/", "-yes", "-without-backup")
+            ctl.run([f"-admin={scheduler.address}", "restore", source, *unattended, *flags], {})
             assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
             run_etcdctl("del", "/a")
             # The scheduler's file has the CA's key instead of a client certificate.
             (tmp_path / "s.yaml").write_text("ca-cert-file: ca.crt\nca-key-file: ca.key")
             flags = [f"-admin={scheduler.address}", "-config=s.yaml"]
             member["client_url"] = secure
-            ctl.run(["restore", source, "-prefix=/", *flags], {})
+            ctl.run(["restore", source, *unattended, *flags], {})
             assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
         finally:
             etcd.kill()
@@ -68,8 +72,8 @@ def test_a_prefix_restore_works_while_members_accept_both_tls_and_plain_clients(
         ({"outside": {"members": ["m"]}}, "external members cannot be backed up"),
     ],
 )
-def test_a_prefix_restore_warns_and_continues_if_it_cannot_take_a_backup_first(
-    tmp_path, capsys, changes, reason
+def test_a_prefix_restore_changes_nothing_if_it_cannot_take_a_backup_first(
+    tmp_path, changes, reason
 ):
     """`changes` alters the stub scheduler's status.  The command has no token in any case."""
     with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
@@ -87,12 +91,14 @@ def test_a_prefix_restore_warns_and_continues_if_it_cannot_take_a_backup_first(
             **changes,
         }
         with closing(Server({"/stats": status, "/v1/status": status})) as scheduler:
-            words = ["restore", f"file://{tmp_path}/saved.db", "-prefix=/"]
-            ctl.run([f"-admin={scheduler.address}", *words], {})
+            words = [f"-admin={scheduler.address}", "restore", f"file://{tmp_path}/saved.db"]
+            words += ["-prefix=/", "-yes"]
+            for flags in ([], ["-dry-run"]) if changes else ([],):
+                with pytest.raises(KeyRestoreFailed, match=f"no key was changed: {reason}"):
+                    ctl.run([*words, *flags], {})
+            assert run_etcdctl("get", "/a", "--print-value-only") == ""
+            ctl.run([*words, "-without-backup"], {})
         assert run_etcdctl("get", "/a", "--print-value-only") == "1\n"
-    warning = capsys.readouterr().err.splitlines()[0]
-    assert "no backup is taken first" in warning
-    assert reason in warning
 
 
 def test_an_s3_backup_url_is_read_from_the_schedulers_s3_endpoint_by_default():
@@ -135,3 +141,27 @@ def leader_seen_at(url, files):
         )
     except GatewayError:
         return ""
+
+
+@pytest.mark.real
+def test_lost_writes_waits_for_the_upload_and_its_dry_run_writes_nothing(tmp_path, capsys):
+    with etcd_cluster("3.5.30", 1, tmp_path / "etcd") as cluster:
+        url = cluster.members[0].client_url
+        run_etcdctl = partial(etcdctl, "3.5.30", url)
+        run_etcdctl("put", "/a", "1")
+        run_etcdctl("snapshot", "save", f"{tmp_path}/saved.db")
+        run_etcdctl("del", "/a")
+        former = {"member": "old", "revision": 2, "base_revision": 1, "preparing": True}
+        members = [{"name": "m", "client_url": url, "serving": True}]
+        status = {"role": "leader", "why": "", "members": members, "leftovers": [former]}
+        uploaded = {"preparing": False, "backup": f"file://{tmp_path}/saved.db"}
+        with closing(Server({"/stats": status, "/v1/status": status})) as scheduler:
+            words = [f"-admin={scheduler.address}", "lost-writes", "-put-back", "-all", "-o=json"]
+            with pytest.raises(WaitTimeout, match="the data of old is being read"):
+                ctl.run([*words, "-yes", "-timeout=1ms"], {})
+            threading.Timer(0.5, former.update, [uploaded]).start()
+            for dry_run, value in (("true", ""), ("false", "1\n")):
+                capsys.readouterr()
+                ctl.run([*words, "-yes"], {"ETCD_MESOS_DRY_RUN": dry_run})
+                assert json.loads(capsys.readouterr().out)["changed"] is True
+                assert run_etcdctl("get", "/a", "--print-value-only") == value

@@ -15,7 +15,7 @@ OPTIONS_WITH_EFFECT = (
 _IGNORED_FLAGS = (
     "logger", "log-outputs", "log-level", "listen-peer-urls", "listen-client-urls",
     "auto-compaction-mode", "auto-compaction-retention", "max-wals", "listen-metrics-urls",
-    "auth-token-ttl",
+    "auth-token-ttl", "client-crl-file",
     "cert-file", "key-file", "trusted-ca-file", "client-cert-auth", "peer-cert-file",
     "peer-key-file", "peer-trusted-ca-file", "peer-cert-allowed-hostname",
     "experimental-peer-skip-client-san-verification", "peer-skip-client-san-verification",

@@ -68,6 +68,7 @@ class AuthorityPort:
             certificate=command.public_key,
             authorities="the simulated authority",
             until=command.contents.until,
+            revoked=command.revoked,
         )
         self._clock.call_after(CRYPTO_SECONDS, self._post, signed)
 
