@@ -23,7 +23,7 @@ from tests.cluster import make
 from tests.cluster.stage import Stage
 from tests.cluster.story_files import opening_directives
 from tests.support.admin_stand import TOKEN, TOKENS, Scheduler, scheduler
-from tests.support.browser import browser, needs_browser
+from tests.support.browser import needs_browser
 from tests.support.free_ports import free_port
 
 pytestmark = pytest.mark.real
@@ -79,12 +79,12 @@ class Dashboard:
         self.play(story)
         self.operator = Operator(self._step)
         self.measured = {"measurements": []}
-        app = admin_app(
+        self.app = admin_app(
             *(lambda: self.snapshot, self.operator, TOKENS, self.events, ("healthy",)),
             logs=logs,
             measured=lambda: self.measured,
         )
-        self.server = HttpServer(app, "127.0.0.1", 0)
+        self.server = HttpServer(self.app, "127.0.0.1", 0)
 
     def play(self, story):
         """Play `story` and serve the resulting state."""
@@ -147,10 +147,10 @@ def open_dashboard(window, story, logs=None, prepare=lambda _: None, **appearanc
         window.open("about:blank")
 
 
-@pytest.fixture(scope="module")
-def window(tmp_path_factory):
-    with browser(tmp_path_factory.mktemp("profile")) as browser_window:
-        yield browser_window
+def confirm(window):
+    """Press the dialog's main button, once its dry run has enabled it."""
+    window.wait("document.querySelector('#dialog[open] button.do:enabled')")
+    window.run("document.querySelector('button.do').click()")
 
 
 @pytest.mark.ci
@@ -182,7 +182,7 @@ def test_the_page_shows_the_essential_status_without_javascript():
     assert f"<p>2026-12-21T03:00:00 end: {escape(text)}</p>" in html
     assert "<script>" not in html
     with serve_dashboard(NO_QUORUM) as dashboard:
-        assert "<noscript><p>c: DOWN.  Unreachable members may" in dashboard.get("/")[1]
+        assert "<noscript><p>c: DOWN.  Clients may be unable to write" in dashboard.get("/")[1]
 
 
 @needs_browser
@@ -192,7 +192,7 @@ def test_the_page_shows_the_essential_status_without_javascript():
         ("given healthy", "good", "Tolerates 1 failure"),
         ("given healthy\nfailed etcd-2", "warning", "Tolerates no failure"),
         # Two of the three members are unreachable.
-        (NO_QUORUM, "bad", "Unreachable members may still serve"),
+        (NO_QUORUM, "bad", "Clients may be unable to write"),
         ("given healthy\nfailed etcd-2 etcd-3", "bad", "Clients cannot write"),
         ("given healthy\nreplace etcd-2", "good", "Next: "),
         # An operator has closed the cluster for writes.
@@ -266,7 +266,7 @@ def test_after_quorum_loss_the_page_offers_the_same_ways_out_as_status(window):
     MARK_AGENT_GONE calls, one per agent, only on request, and they fit a 320 px screen.
     """
     with open_dashboard(window, NO_QUORUM, width=320):
-        window.wait("document.querySelector('.headline button')")
+        window.wait("document.querySelectorAll('.headline button').length === 2")
         assert window.texts(".headline button") == [
             "Reseed from a survivor",
             "Declare members dead",
@@ -679,7 +679,7 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
         for name, valid in (("", False), ("another", False), ("c", True)):
             window.fill("#action [pattern]", name)
             assert window.run("return document.getElementById('action').checkValidity()") is valid
-        window.run("document.querySelector('button.do').click()")
+        confirm(window)
         window.wait(CONTAINS_TEXT.format("dialog"), "Uninstalling cluster c")
         assert running.runtime.model.record.uninstalling
         window.open("about:blank")
@@ -689,19 +689,20 @@ def test_commands_that_can_lose_data_need_a_confirmation(window):
 def test_the_page_asks_for_the_token_only_once(window):
     """A wrong token is rejected.  After a valid one, the page shows the operator's name.
 
-    TOKEN is alice's.  "Not now" shows that the token was accepted, and that only the command was
-    refused.  The login survives a reload.
+    TOKEN is alice's.  The login survives a reload.
     """
-    with scheduler() as running:
-        window.open(f"http://{running.address}/")
-        for token, message in (("wrong", "The token is wrong"), (TOKEN, "Not now: ")):
-            window.press("Pause")
+    with open_dashboard(window, "given healthy backups=yes") as dashboard:
+        for token in ("wrong", f"\u201c{TOKEN}\u201d", TOKEN):
+            window.press("Back up now")
             window.fill("#action [type=password]", token)
-            window.run("document.querySelector('button.do').click()")
-            window.wait(CONTAINS_TEXT.format("dialog"), message)
-            window.press("Cancel")
+            confirm(window)
+            message = "A backup will start" if token == TOKEN else "The token is wrong"
+            window.wait(
+                "document.querySelector('.answer')?.innerText.includes(arguments[0])", message
+            )
+            window.run("document.querySelector('#dialog .close').click()")
         window.wait(CONTAINS_TEXT.format("login"), "alice")
-        window.open(f"http://{running.address}/")
+        window.open(dashboard.url)
         window.wait(CONTAINS_TEXT.format("login"), "alice")
         window.press("Pause")
         assert window.run("return document.querySelector('#action [type=password]')") is None
@@ -709,7 +710,6 @@ def test_the_page_asks_for_the_token_only_once(window):
         window.press("Log out")
         window.press("Pause")
         assert window.run("return document.querySelector('#action [type=password]') !== null")
-        window.open("about:blank")
 
 
 @needs_browser

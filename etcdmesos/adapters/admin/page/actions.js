@@ -37,22 +37,33 @@ const cancellable = (restore) => restore?.attempts !== undefined && restore.stag
 
 const label = (name) => LABELS[name] ?? capital(name.replaceAll("-", " "));
 
-let chosen = null; // { operation, given }, or { member } for a member's menu
-let preview = null; // the dry run for the current values of the form
-let answer = null; // the result of the last request
-let busy = false;
+// The dialog: { member } for a member's menu, or else an `operation` with its `given` parameters, `preview`, `answer`, and what it
+// is `waiting` for.  Each request works on the object that it began with, so a late answer never reaches another dialog.
+let chosen = null;
 
 const panel = () => document.getElementById("dialog");
+
+const isOpen = (mine) => mine === chosen && panel().open;
 
 function open(what, redraw) {
   chosen = null;
   redraw(); // discards the previous form, including its confirmation
   chosen = what;
-  preview = answer = null;
   redraw();
   if (!panel().open) panel().showModal();
-  if (chosen.operation?.dry_run) dryRun(redraw);
+  keepFocus();
+  if (chosen.operation) dryRun(chosen, redraw);
 }
+
+/** The focused button may have been removed or disabled. */
+function keepFocus() {
+  const focused = document.activeElement;
+  if (!panel().open) {
+    if (focused === document.body || panel().contains(focused)) document.getElementById("state").focus({ preventScroll: true });
+  } else if (!panel().contains(focused) || focused.disabled) panel().querySelector(".close").focus();
+}
+
+panel().addEventListener("close", keepFocus);
 
 /** A button for the operation of that name; `given` has the parameters that the form does not send for. */
 function button(name, redraw, given = {}, text = label(name)) {
@@ -76,17 +87,31 @@ export function remedy(finding, { status, acts }, redraw) {
   return null;
 }
 
+const waysOut = { asked: -Infinity, accepted: [] };
+
+/** Which of reseed and declare-dead the scheduler would accept.  Both are refused at the start of an outage. */
+function acceptedWaysOut({ members }, redraw) {
+  const silent = members.filter((one) => !one.serving).map((one) => `declare-dead/dry-run?members=${encodeURIComponent(one.name)}`);
+  if (performance.now() - waysOut.asked > 2000) {
+    waysOut.asked = performance.now();
+    Promise.all(["reseed/dry-run", ...silent].map(async (path) => (await request(`v1/operations/${path}`)).body.refused === "" && path.split("/")[0]))
+      .then((accepted) => Object.assign(waysOut, { accepted }))
+      .then(redraw);
+  }
+  return ["reseed", "declare-dead"].filter((name) => waysOut.accepted.includes(name));
+}
+
 /** The commands that lead out of the current phase. */
 export function remedies({ status, acts }, redraw) {
   if (!acts) return null;
   const stuck = !status.serving && status.verdict.state !== "healthy" && [...CHANGING, "reseeding"].includes(status.phase);
+  if (!stuck) waysOut.accepted = [];
   const found = [
     status.phase === "paused" && button("resume", redraw),
     status.phase === "closed" && button("reopen", redraw),
     status.phase === "lost" && button("restore", redraw),
     status.reasons.some(({ reason }) => reason === "data_is_back") && button("cancel-restore", redraw),
-    stuck && button("reseed", redraw),
-    stuck && button("declare-dead", redraw),
+    ...(stuck ? acceptedWaysOut(status, redraw) : []).map((name) => button(name, redraw)),
   ].filter(Boolean);
   return found.length ? h("div", { class: "choices" }, found) : null;
 }
@@ -109,7 +134,7 @@ export function restore({ status, acts }, redraw, { source = "latest", at = "" }
 /** The commands for the whole cluster. */
 export function actions({ status, acts }, redraw) {
   if (!acts || known.value === null) return null; // a standby accepts no commands
-  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "acknowledge", "apply-config", "backup", "reset-config", "restore-keys", "resume", "set-config", "unset-config"];
+  const elsewhere = [...OF_A_MEMBER, ...DANGEROUS, "acknowledge", "apply-config", "backup", "reset-config", "restore-keys", "resume", "revoke", "set-config", "unset-config"];
   if (["paused", "closed"].includes(status.phase)) elsewhere.push("pause");
   if (!changeable(status)) elsewhere.push("rollout", "resize", "move-out");
   if (!cancellable(status.restore)) elsewhere.push("cancel-restore");
@@ -125,31 +150,31 @@ export function actions({ status, acts }, redraw) {
 
 export function dialog({ status }, redraw) {
   if (chosen === null) return null;
-  const close = h("button", { type: "button", key: "close", onclick: () => panel().close() }, answer?.kind === "good" ? "Close" : "Cancel");
+  const { operation, given, preview, answer, waiting } = chosen;
+  const close = h("button", { type: "button", key: "close", class: "close", onclick: () => panel().close() }, chosen.sent ? "Close" : "Cancel");
   if (chosen.member) return menu(chosen.member, close, redraw);
-  const { operation, given } = chosen;
   const time = given.at !== "end" && given.at;
   const subject = given.member || time || given.source;
-  const verb = time ? "Restore to a point in time" : label(operation.name);
+  const verb = given.undo ? "Keep the member" : time ? "Restore to a point in time" : label(operation.name);
   const title = h("h2", { id: "dialog-title" }, verb, subject ? `: ${subject}` : "");
   if (answer?.kind === "good") return [title, h("p", { role: "status", class: "answer good" }, sentence(answer.text)), close];
   const fields = Object.entries(operation.parameters.properties).filter(([name]) => !(name in given));
   const refused = preview?.refused;
-  return [title, h("form", { id: "action", key: operation.name, onsubmit: (event) => {
+  return [title, h("form", { id: "action", key: operation.name, "aria-busy": String(Boolean(waiting)), onsubmit: (event) => {
     event.preventDefault();
-    send(status, redraw);
+    send(chosen, status, redraw);
   } },
-    h("p", {}, `${operation.summary}.`),
+    h("p", {}, given.undo ? "Cancel the replacement, so that this member stays." : `${operation.summary}.`),
     status.findings.filter(({ name }) => name === given.finding).map(({ text }) => h("p", {}, sentence(text))),
-    fields.map(([name, schema]) => field(name, schema, status, redraw)),
+    h("fieldset", { class: "fields", disabled: Boolean(chosen.sent) }, fields.map(([name, schema]) => field(name, schema, status, redraw))),
     h("ul", { class: `preview${refused ? " refused" : ""}` }, preview?.lines.map((line) => h("li", {}, capital(line))),
-      changesLeases() && h("li", {}, leaseList(preview.leases))),
+      changesLeases(preview) && h("li", {}, leaseList(preview.leases))),
     DANGEROUS.includes(operation.name) && !refused && h("label", { key: CONFIRMED }, `Type ${status.cluster_name} to confirm`,
       h("input", { name: CONFIRMED, required: true, pattern: literally(status.cluster_name), autocomplete: "off", autocapitalize: "off", spellcheck: "false" })),
     account.name === null && !refused && tokenField(),
-    h("p", { role: "status", class: answer && "answer bad" }, answer && sentence(answer.text)),
+    h("p", { role: "status", class: answer && "answer bad" }, answer ? sentence(answer.text) : waiting),
     h("div", { class: "choices" },
-      h("button", { key: "do", class: DANGEROUS.includes(operation.name) ? "do danger" : "do", disabled: busy || Boolean(refused) || (operation.dry_run && !preview) },
+      h("button", { key: "do", class: DANGEROUS.includes(operation.name) ? "do danger" : "do", disabled: Boolean(waiting || refused) },
         verb),
       close))];
 }
@@ -205,7 +230,7 @@ const FIELD_LABELS = { action: "Action", at: "Point in time", seconds: "Duration
 function field(name, schema, status, redraw) {
   if (name === "cluster") return null; // typed to confirm
   const found = choices(name, schema, status);
-  const changed = () => chosen.operation.dry_run && dryRun(redraw);
+  const changed = () => dryRun(chosen, redraw);
   const hint = h("small", {}, capital(schema.description));
   if (schema.type === "array") {
     return h("fieldset", { key: name }, h("legend", {}, capital(name)), found.length ? found.map(([value, text]) =>
@@ -235,56 +260,60 @@ function parameters(status) {
   return given;
 }
 
-let dryRuns = 0; // counts the requests, so that a late answer does not replace a newer one
-
-async function dryRun(redraw) {
-  const [asked, number] = [chosen, ++dryRuns];
-  const { operation } = asked;
+/** Previews the form's values.  A confirmation of the previous values lapses. */
+async function dryRun(mine, redraw) {
   const query = new URLSearchParams(Object.entries(parameters({})).flatMap(([name, value]) => [value].flat().map((one) => [name, one])));
-  if (operation.parameters.required.includes("members") && !query.has("members")) {
-    preview = { refused: true, lines: ["select at least one member"] };
-    redraw();
-    return;
-  }
-  const found = await request(`v1/operations/${operation.name}/dry-run?${query}`);
-  if (asked !== chosen || number !== dryRuns) return;
-  preview = found.ok ? { ...found.body, query } : { refused: true, lines: [found.body.detail] };
+  const missing = mine.operation.parameters.required.find((name) => !query.has(name));
+  Object.assign(mine, { query, waiting: "Checking what would happen…", answer: null });
   redraw();
-  if (changesLeases() && account.name !== null) reviewLeases(redraw);
+  const found = missing
+    ? { body: { detail: missing === "members" ? "select at least one member" : `choose the ${missing}` } }
+    : await request(`v1/operations/${mine.operation.name}/dry-run?${query}`);
+  if (mine.query !== query) return;
+  Object.assign(mine, { waiting: null, preview: found.ok ? found.body : { refused: true, lines: [found.body.detail] } });
+  redraw();
+  if (changesLeases(mine.preview) && account.name !== null) reviewLeases(mine, redraw);
 }
 
-const changesLeases = () => Boolean(preview?.over_living && !preview.refused);
+const changesLeases = (preview) => Boolean(preview?.over_living && !preview.refused);
 
-/** Adds the leased keys to the preview.  Returns whether the dialog is unchanged, and has no keys to review. */
-async function reviewLeases(redraw) {
-  const shown = preview;
-  const current = () => shown === preview && panel().open;
+/** Adds the leased keys to the preview. */
+async function reviewLeases(mine, redraw) {
+  const { preview, query } = mine;
+  preview.leases = await (preview.comparison ??= compareLeases(query, () => isOpen(mine) && mine.query === query));
   redraw();
-  shown.leases = await (shown.comparison ??= compareLeases(shown.query, current));
-  redraw();
-  return current() && shown.leases.harmless;
 }
 
-async function send(status, redraw) {
+/** Sends the command that was confirmed, unless its dialog is closed or edited while the checks before it run. */
+async function send(mine, status, redraw) {
+  const { operation, preview, query } = mine;
   const given = parameters(status);
   const token = document.getElementById("action").querySelector("[type=password]")?.value.trim();
-  busy = true;
-  redraw();
-  const wrong = token === undefined ? "" : await logIn(token);
-  if (!wrong && changesLeases() && !preview.leases && !(await reviewLeases(redraw))) {
-    if (preview?.leases) answer = { kind: "bad", text: "nothing was restored yet: review the leased keys, then confirm again" };
-    busy = false;
+  const stands = () => isOpen(mine) && mine.query === query;
+  const show = (state) => {
+    Object.assign(mine, { waiting: null, answer: null, ...state });
     redraw();
-    return;
+    if (isOpen(mine)) keepFocus();
+  };
+  if (token !== undefined) {
+    show({ waiting: "Checking the token…" });
+    const wrong = await logIn(token);
+    if (!stands()) return;
+    if (wrong) return show({ answer: { kind: "bad", text: wrong } });
   }
-  const found = wrong ? { ok: false, body: { detail: wrong } } : await request(`v1/operations/${chosen.operation.name}`, {
+  if (changesLeases(preview) && !preview.leases) {
+    show({ waiting: "Waiting for the leased keys…" });
+    await reviewLeases(mine, redraw);
+    if (!stands()) return;
+    if (!preview.leases.harmless) return show({ answer: { kind: "bad", text: "nothing was restored yet: review the leased keys, then confirm again" } });
+  }
+  show({ sent: true, waiting: "The command is sent, and can no longer be cancelled.  Waiting for the answer…" });
+  const found = await request(`v1/operations/${operation.name}`, {
     method: "POST",
     headers: { ...authorization(), "Content-Type": "application/json" },
     body: JSON.stringify(given),
     ...(given.over_living && { signal: AbortSignal.timeout(COMPARISON_TIMEOUT) }),
   });
-  busy = false;
   if (found.status === 0) found.body.detail += "  Check the events to see whether the command was accepted.";
-  answer = found.ok ? { kind: "good", text: found.body.text } : { kind: "bad", text: found.body.detail };
-  redraw();
+  show({ sent: found.ok, answer: found.ok ? { kind: "good", text: found.body.text } : { kind: "bad", text: found.body.detail } });
 }

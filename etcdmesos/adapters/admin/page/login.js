@@ -10,6 +10,7 @@ export const authorization = () => ({ Authorization: `Bearer ${sessionStorage.ge
 
 /** Returns an error message, or "" if the token is valid. */
 export async function logIn(token) {
+  if (/[^ -~]/.test(token)) return "The token is wrong: it has a curly quote, or another character that no token has";
   sessionStorage.setItem(KEY, token);
   const { ok, status, body } = await request("v1/whoami", { headers: authorization() });
   if (ok) account.name = body.name || "operator";

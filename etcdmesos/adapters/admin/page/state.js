@@ -14,8 +14,10 @@ export function masthead({ status }) {
 
 export function loss(view, redraw) {
   const { data_loss } = view.status;
+  // The page has its own ways to do what the text advises.
   return data_loss && [
-    h("p", {}, h("strong", {}, "Possible data loss"), sentence(data_loss.text)),
+    h("p", {}, h("strong", {}, "Possible data loss"), sentence(data_loss.text.replace(/: read etcd-mesos-ctl [^;]*/g, "")),
+      "  Read the ", h("a", { href: "#incidents" }, "incidents"), "."),
     acknowledge(view, redraw),
   ];
 }
