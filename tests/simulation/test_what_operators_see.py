@@ -149,7 +149,7 @@ def test_predicted_and_recorded_outage_times_match_what_clients_experienced(tmp_
     world.power_off_members("etcd-1", "etcd-2")
     world.run(15.0)
     early, (first, second, *_) = world.status(), world.status_lines()
-    assert re.fullmatch(r"\w+: DOWN since .*  Clients may be unable .* may still serve\.", first)
+    assert re.fullmatch(r"\w+: DOWN since .*  Clients may be unable to write\.", first)
     assert second.startswith("Next, in 5m")
     world.run(100.0)
     later = world.status()
@@ -274,9 +274,7 @@ def test_status_shows_a_dead_cluster_as_down_after_a_master_failover(world):
     for seconds in (20.0, 300.0):
         world.run(seconds)
         assert world.status()["phase"] == "recovering"
-        assert re.search(
-            "DOWN .* Clients may be unable .* may still serve", world.status_lines()[0]
-        )
+        assert re.search("DOWN .* Clients may be unable to write", world.status_lines()[0])
 
 
 def test_losing_the_master_or_the_scheduler_is_no_incident(world):
