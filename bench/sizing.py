@@ -94,17 +94,17 @@ def _measure(admin_port: int, folder: Path, keys: int, value_bytes: int) -> None
 
 def _report(pid: int, scratch: Path, name: str, step: Callable[[], None]) -> None:
     """Run `step`, and print the peak memory and scratch space of the process `pid` during it."""
-    samples = [_sample(pid, scratch)]
+    samples = [sample(pid, scratch)]
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(step)
         while wait([running], SAMPLE_SECONDS).not_done:
-            samples.append(_sample(pid, scratch))
+            samples.append(sample(pid, scratch))
         running.result()
     anonymous, mapped, disk = (max(column) >> 20 for column in zip(*samples, strict=True))
     print(f"{name}: {anonymous} MiB anonymous, {mapped} MiB mapped, {disk} MiB scratch", flush=True)
 
 
-def _sample(pid: int, scratch: Path) -> tuple[int, int, int]:
+def sample(pid: int, scratch: Path) -> tuple[int, int, int]:
     """Return the bytes of anonymous memory, of mapped files, and of scratch space."""
     statuses = "".join(_statuses(pid))
     anonymous, mapped = (

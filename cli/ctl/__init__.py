@@ -57,9 +57,10 @@ def _admin_address(text: str) -> str:
     return admin_address(text)
 
 
-def _start_time(text: str) -> float:
-    """Parse the start of a time range as a Unix time.  The parser is imported only when needed."""
-    return start_time(text)
+def _start_time(text: str) -> str:
+    """Check the start of a time range.  The parser is imported only when needed."""
+    start_time(text)
+    return text
 
 
 FLAGS: tuple[f.Flag, ...] = (

@@ -5,6 +5,7 @@ scheduler is needed.
 """
 
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +31,7 @@ from etcdmesos.statemachine.file_sync import replacing, sync_if_possible
 from etcdmesos.units import counted, iso, iso_ms
 
 from . import target
-from .output import Line, Output, Values, age
+from .output import Line, Output, Values, age, now_of
 from .running import Run
 
 FLAGS = (
@@ -100,7 +101,7 @@ def _repository_config(client: Client, values: Values, output: Output) -> Reposi
 def _list(client: Client, values: Values, output: Output) -> None:
     """Print the backups, newest first, and the periods that can be restored."""
     body = backups.list_backups(client.connection, _repository_config(client, values, output))
-    output.show(body, _backup_table_lines(body, output.width))
+    output.show(body, _backup_table_lines(body, output.width, now_of(client)))
     # On stderr, as scripts and shell completion read every line of the table as a backup.
     if output.form != "table":
         return
@@ -112,11 +113,11 @@ def _list(client: Client, values: Values, output: Output) -> None:
             print_stderr(_WINDOW.format_map(window) + (", closed" if window["closed"] else ""))
 
 
-def _backup_table_lines(body: Mapping[str, Any], width: int | None) -> list[Line]:
+def _backup_table_lines(body: Mapping[str, Any], width: int | None, now: datetime) -> list[Line]:
     """Return the table of backups, followed by a line for each failed drill (test restore)."""
     if not body["backups"]:
         return [Line(f"no backups at {body['target']} yet")]
-    rows = [_row(entry) for entry in body["backups"]]
+    rows = [_row(entry, now) for entry in body["backups"]]
     columns = COLUMNS
     if any(row.get("recipients") for row in rows):
         rows = [{**row, "encrypted": "yes" if row.get("recipients") else "no"} for row in rows]
@@ -133,12 +134,12 @@ def _backup_table_lines(body: Mapping[str, Any], width: int | None) -> list[Line
     return lines
 
 
-def _row(backup: Mapping[str, Any]) -> dict[str, Any]:
+def _row(backup: Mapping[str, Any], now: datetime) -> dict[str, Any]:
     """Return a backup's table row."""
     return {
         **backup,
         "whose": _member_cell(backup),
-        "age": age(backup["taken_at"]),
+        "age": age(backup["taken_at"], now),
         "why": ("UNDO: " if backup["undo"] else "") + backup["reason"],
         "drilled": _drill_cell(backup["drill"]),
     }
@@ -195,7 +196,8 @@ def _verify(client: Client, values: Values, output: Output) -> None:
         else []
     )
     base = selection.plan.base
-    overdue = backups.describe_overdue(selection) if values["backup"] in ("", LATEST) else ""
+    is_newest = values["backup"] in ("", LATEST)
+    overdue = backups.describe_overdue(selection, client.connection.now()) if is_newest else ""
     body |= {"taken_at": iso(base.taken_at), "overdue": bool(overdue)}
     lines.append(Line(f"it was taken at {body['taken_at']}"))
     output.show_result({"name": base.name, **body, "log_checked_until": last_revision}, lines)

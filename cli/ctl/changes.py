@@ -15,6 +15,7 @@ from etcdmesos.cli.logs import BOLD, YELLOW
 from etcdmesos.cli.settings import without_logins
 from etcdmesos.client.admin import Client
 from etcdmesos.client.changes import Change, History, open_history
+from etcdmesos.client.clock import on_schedulers_clock
 from etcdmesos.client.location import RepositoryConfig
 from etcdmesos.client.repository import report_moment
 from etcdmesos.errors import BadUsage
@@ -45,10 +46,8 @@ def changes(client: Client, values: Values, output: Output) -> None:
     key = values["key"]
     if key is not None and (values["prefix"] or not key):
         raise BadUsage("-key must name a key, and cannot be used with -prefix")
-    period = _period(client, values)
-    history = open_history(
-        client.connection, target.repository_config(RepositoryConfig, client, values), period
-    )
+    config = target.repository_config(RepositoryConfig, client, values)
+    history = open_history(client.connection, config, _period(client, values, config))
     count = 0
     last_change = None
     for item in history.changes(os.fsencode(key or values["prefix"])):
@@ -75,10 +74,12 @@ def changes(client: Client, values: Values, output: Output) -> None:
         output.note(_restore_hint(history, last_change, values), no_wrap=True)
 
 
-def _period(client: Client, values: Values) -> Period:
+def _period(client: Client, values: Values, config: RepositoryConfig) -> Period:
     """Return the period between -since and -until.  Raises BadUsage if they are reversed."""
-    reporter = client.connection.reporter
-    since, until = (report_moment(reporter, values[flag]) for flag in ("since", "until"))
+    connection, bounds = client.connection, [values["since"], values["until"]]
+    if not config.backup_url:  # otherwise no scheduler is needed
+        bounds = [on_schedulers_clock(connection, bound) for bound in bounds]
+    since, until = (report_moment(connection.reporter, bound) for bound in bounds)
     # Each bound is either a time or a revision, and its other field is 0.
     if since and until and (0 < until.time < since.time or 0 < until.revision < since.revision):
         raise BadUsage(f"-until ({until}) is before -since ({since})")

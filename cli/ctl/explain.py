@@ -4,7 +4,6 @@ import difflib
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from datetime import UTC, datetime
 from functools import cache
 from itertools import groupby
 from typing import Any
@@ -20,7 +19,7 @@ from etcdmesos.statemachine import definition
 from etcdmesos.statemachine.strict_yaml import load
 
 from .manual import LINK, read, section, strip_markup
-from .output import Line, Output
+from .output import Line, Output, now_of
 from .overview import summary
 
 
@@ -52,7 +51,7 @@ def explain(client: Client, values: Mapping[str, Any], output: Output) -> None:
         entries = _look_up(values["word"], glossary)
     else:
         status = client.get("status")
-        header = [*summary(status, datetime.now(UTC)), Line()]
+        header = [*summary(status, now_of(client)), Line()]
         entries = _entries_for_status(status, glossary)
     output.show([asdict(entry) for entry in entries], [*header, *_entry_lines(entries)])
 

@@ -3,10 +3,10 @@
 from etcdmesos import flags as f
 from etcdmesos.cli.logs import print_line, print_stderr
 from etcdmesos.client.admin import Client
-from etcdmesos.client.status import HEALTHY, Document
+from etcdmesos.client.status import HEALTHY
 from etcdmesos.errors import BadUsage
 
-from .output import Line, Output, Values, age, multiline_command
+from .output import Line, Output, Values, age, multiline_command, now_of
 from .running import Run
 
 ROLLOUT_ACTIONS = ("start", "status", "pause", "resume", "stop", "undo")
@@ -14,7 +14,7 @@ ROLLOUT_ACTIONS = ("start", "status", "pause", "resume", "stop", "undo")
 
 def uninstall(client: Client, values: Values, output: Output) -> None:
     """Remove the named cluster."""
-    backup = _describe_newest_backup(client.get("status"))
+    backup = _describe_newest_backup(client)
     loss = f"This removes the cluster, and its members' data is lost; {backup}."
     name, without_backup = values["name"], values["without_backup"]
     Run(client, values, output, loss).request(
@@ -29,17 +29,19 @@ def rebuild(client: Client, values: Values, output: Output) -> None:
     )
 
 
-def _describe_newest_backup(status: Document) -> str:
+def _describe_newest_backup(client: Client) -> str:
+    status = client.get("status")
     name = status["cluster_name"]
     newest = (status["backups"] or {}).get("newest")
     if newest is None:
         return f"the scheduler knows of no backup of cluster {name}"
-    return f"the backups of cluster {name} are kept; the newest is {age(newest['taken_at'])} old"
+    its_age = age(newest["taken_at"], now_of(client))
+    return f"the backups of cluster {name} are kept; the newest is {its_age} old"
 
 
 def forget(client: Client, values: Values, output: Output) -> None:
     """Archive the record of the named cluster, whose framework Mesos has removed."""
-    backup = _describe_newest_backup(client.get("status"))
+    backup = _describe_newest_backup(client)
     loss = f"This abandons the data, which etcd-mesos-ctl rebuild would keep; {backup}."
     Run(client, values, output, loss).request(client.dry_run.forget, client.forget, values["name"])
 

@@ -23,6 +23,7 @@ from etcdmesos.cli.settings import FlagValues
 from etcdmesos.errors import BadUsage, EtcdMesosError
 from etcdmesos.units import duration
 from etcdmesos.untrusted_text import printable
+lazy from etcdmesos.client.admin import Client
 
 Values = FlagValues
 
@@ -165,6 +166,11 @@ def wrap_line(line: Line, width: int) -> list[str]:
     if line.no_wrap:
         return [text]
     return textwrap.wrap(text, width, subsequent_indent="  ", break_on_hyphens=False) or [""]
+
+
+def now_of(client: Client) -> datetime:
+    """Return the time on the scheduler's clock, from which all ages are measured."""
+    return datetime.fromtimestamp(client.connection.now(), UTC)
 
 
 def age(since: str, now: datetime | None = None) -> str:

@@ -4,7 +4,7 @@ Prometheus waits for minutes before some of them fire.  One look cannot, so they
 """
 
 from collections.abc import Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from etcdmesos.client.status import LEADER, Document
 from etcdmesos.errors import EtcdMesosError
@@ -17,12 +17,12 @@ class WouldPage(EtcdMesosError):
     """The condition of an alert with `severity: page` holds."""
 
 
-def conditions(status: Document, events: Sequence[Document]) -> dict[str, bool]:
+def conditions(status: Document, events: Sequence[Document], now: datetime) -> dict[str, bool]:
     """Return whether each paging alert about the cluster applies, by its name."""
     verdict, findings = status["verdict"]["state"], {item["name"] for item in status["findings"]}
     backups = status["backups"] or {}
     log, drill = backups.get("change_log"), backups.get("last_drill") or {"passed": True}
-    is_active, since = status["role"] == LEADER, datetime.now(UTC) - CRASH_LOOP_PERIOD
+    is_active, since = status["role"] == LEADER, now - CRASH_LOOP_PERIOD
     # An event's ID begins with that of its scheduler process.  The first and the last one of the
     # period have not both started and ended in it.
     recent = (event for event in events if datetime.fromisoformat(event["time"]) > since)

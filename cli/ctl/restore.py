@@ -43,7 +43,7 @@ FLAGS = (
            unset="the snapshot, or the end of the change log for latest in a lost cluster",
            takes="MOMENT"),
     f.Flag("over-living", f.boolean, False, "restore over a running cluster, after taking an undo "
-           "backup; the cluster is unavailable for several seconds"),
+           "backup; -dry-run estimates the outage"),
     f.Flag("without-leased", f.boolean, None, "restore the whole cluster without leases and their "
            "keys, so that applications elect again, or with them (false)",
            unset="with them, but -over-living refuses if leased keys would change"),
@@ -96,7 +96,7 @@ def _restore_cluster(client: Client, values: Values, output: Output) -> None:
     """Ask the scheduler to restore the whole cluster, or with -dry-run show what it would do."""
     _check_cluster_flags(client, values)
     connection, request = client.connection, f.to_config(RestoreRequest, values)
-    run = Run(client, values, output)
+    request, run = request.resolved(connection), Run(client, values, output)
     if run.waits and (running := cluster_restore.find_running_restore(connection, request)):
         # The restore is already running, so only wait for it.
         run.show(running, running.message if values["dry_run"] else run.finish(running))

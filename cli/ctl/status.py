@@ -3,7 +3,8 @@
 import re
 import time
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
+from datetime import datetime
+from functools import cache
 from typing import Any
 from urllib.parse import urlencode
 
@@ -13,9 +14,10 @@ from etcdmesos.client.admin import Client
 from etcdmesos.client.errors import NoAnswer, Refused
 from etcdmesos.cluster.status.entry import text_with_count
 from etcdmesos.units import without_seconds
+lazy from etcdmesos.adapters.moments import start_time
 
 from . import paging
-from .output import Line, Output, Values
+from .output import Line, Output, Values, now_of
 from .overview import Status, format_bytes, member_table, overview, stable_lines
 
 MEMBER_COLUMNS = {
@@ -36,11 +38,11 @@ def status(client: Client, values: Values, output: Output) -> None:
     """Print the overview.  With -w, redraw it on a terminal, or print its changes to a pipe."""
 
     def lines(body: Status) -> list[Line]:
-        return overview(body, datetime.now(UTC), output.width, verbose=values["verbose"])
+        return overview(body, now_of(client), output.width, verbose=values["verbose"])
 
     if values["check"]:
         body = client.get("status")
-        applies = paging.conditions(body, client.get("events")["events"])
+        applies = paging.conditions(body, client.get("events")["events"], now_of(client))
         alerts = [name for name in applies if applies[name]]
         output.show({**body, "alerts": alerts}, lines(body))
         if alerts:
@@ -80,7 +82,7 @@ def _print_status_changes(
             # The connection to the scheduler was lost.
             print_stderr(f"{message.body}: trying again")
             continue
-        now = datetime.now(UTC)
+        now = now_of(client)
         # Compare lines without their seconds, so that a running timer is no change.
         stable = stable_lines(message.body, now, verbose=verbose)
         current = {without_seconds(line.text): line for line in stable}
@@ -99,7 +101,7 @@ def members(client: Client, _values: Values, output: Output) -> None:
     body = client.get("status")
     output.show(
         {"members": body["members"]},
-        member_table(body, MEMBER_COLUMNS, datetime.now(UTC), output.width),
+        member_table(body, MEMBER_COLUMNS, now_of(client), output.width),
     )
 
 
@@ -134,7 +136,7 @@ def endpoints(client: Client, _values: Values, output: Output) -> None:
 
 def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
     """Print the cluster's events, oldest first.  With -f, keep printing new ones."""
-    matches = _event_filter(values)
+    matches = _event_filter(client, values)
     if not values["follow"]:
         matching = [event for event in client.get("events")["events"] if matches(event)]
         output.show({"events": matching}, map(event_line, matching))
@@ -147,15 +149,17 @@ def events(client: Client, values: Mapping[str, Any], output: Output) -> None:
             output.show_stream_item(message.body, [event_line(message.body)])
 
 
-def _event_filter(values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
+def _event_filter(client: Client, values: Mapping[str, Any]) -> Callable[[Mapping[str, Any]], bool]:
     """Return a function that tests an event against -since, -type and -member."""
     # etcd-1 must match the names of its tasks, such as etcd-1-1, but not etcd-10.
     names = "|".join(re.escape(name) for name in values["member"] if name)
     member = re.compile(rf"(?<![\w-])({names})(?![0-9])")
+    # This is first called after a response, which has the scheduler's time.
+    since = cache(lambda: start_time(values["since"] or "0", client.connection.now()))
 
     def matches(event: Mapping[str, Any]) -> bool:
         last_time = event.get("last_time", event["time"])
-        is_recent = datetime.fromisoformat(last_time).timestamp() >= (values["since"] or 0)
+        is_recent = datetime.fromisoformat(last_time).timestamp() >= since()
         return (
             is_recent
             and (not values["type"] or event["kind"] in values["type"])

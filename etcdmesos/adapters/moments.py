@@ -5,7 +5,7 @@ import time
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos import units
 from etcdmesos.adapters.date_formats import standard_form
@@ -36,6 +36,19 @@ class ParsedMoment:
     moment: Moment
     meaning: str = ""
     """A sentence with the assumed time zone and the time in UTC.  Empty for a revision or `end`."""
+    typed: tuple[str, float] | None = field(default=None, eq=False, repr=False)
+    """The text, and the time on this machine when it was read.  None once the moment is final."""
+
+    @property
+    def is_relative(self) -> bool:
+        return self.typed is not None and _AGO.fullmatch(self.typed[0]) is not None
+
+    def on_clock(self, offset: float) -> ParsedMoment:
+        """Return what the text means on a clock that is `offset` ahead.  Raises ValueError."""
+        if self.typed is None:
+            return self
+        text, now = self.typed
+        return _parse(text, now + offset, None)
 
     @property
     def exact(self) -> str:
@@ -73,6 +86,10 @@ def parse_moment(
     """
     text = text.strip()
     now = time.time() if now is None else now  # noqa: TID251
+    return evolve(_parse(text, now, zone), typed=(text, now))
+
+
+def _parse(text: str, now: float, zone: tzinfo | None) -> ParsedMoment:
     if text.lower() == "end":
         return ParsedMoment(moment=END)
     if text.isascii() and text.isdecimal():
@@ -110,17 +127,17 @@ def parse_range_bound(text: str, *, now: float | None = None) -> ParsedMoment:
     return parse_moment(text if _parse_duration(text) is None else f"-{text}", now=now)
 
 
-def start_time(text: str) -> float:
+def start_time(text: str, now: float | None = None) -> float:
     """Parse the start of a time range as a Unix time, never as a revision.  Raises ValueError.
 
     A plain number means seconds before now.  A duration of 0 means no limit, and returns 0.
     """
     with suppress(ValueError):
         seconds = units.seconds(text)
-        return time.time() - seconds if seconds else 0.0  # noqa: TID251
+        return (now or time.time()) - seconds if seconds else 0.0  # noqa: TID251
     with suppress(UnknownForm):
         # It is no duration, so try it as a date or a time of day.
-        if unix_time := parse_range_bound(text).moment.time:
+        if unix_time := parse_range_bound(text, now=now).moment.time:
             return unix_time
     raise UnknownForm(f"'{text:.60}' is not a time: use 2h, 14:02, 2026-12-24 or @UNIXTIME")
 

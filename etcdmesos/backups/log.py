@@ -29,6 +29,11 @@ from etcdmesos.backups.source import DamagedBackup
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.units import iso_ms
 
+_FOLDER_MISSING = (
+    "is missing, so later writes may be lost: the change log is in CLUSTER/ or CLUSTER.logs/, so "
+    "copy both and allow reading them"
+)
+
 
 class SegmentReader(Protocol):
     """Read access to the stored segments.  A folder has the name of its backup."""
@@ -39,6 +44,10 @@ class SegmentReader(Protocol):
 
     def listings(self, folders: Sequence[str]) -> Iterable[Sequence[Extent]]:
         """Return the extents of the segments in each of these folders."""
+        ...
+
+    def is_absent(self, folder: str, /) -> bool:
+        """Return whether the folder has no file at all."""
         ...
 
     def read(self, folder: str, cluster_id: str, extent: Extent, /) -> Segment:
@@ -216,6 +225,26 @@ class Log:
         stored = [ref.extent for ref in self.segments_ending_at(revision) if ref.folder]
         newest = max(stored, key=lambda extent: extent.until, default=None)
         return newest is not None and newest.closed
+
+    def require_folder_of(self, backup: Manifest) -> None:
+        """Raise LogBroken if `backup` is known to have a log folder, and that is not found.
+
+        An earlier version created the folder just after the manifest.  Its absence then counts only
+        if the cluster's other backups have none either.
+        """
+        if not (backup.has_log or backup.is_followed):
+            return
+        reached = self.last_reachable_revision(backup.revision)
+        # A segment without a folder is in the scheduler's memory, which ends with the last write.
+        if any(
+            folder == backup.name or (not folder and extent.after <= reached)
+            for extent, folder in self.list_by_revision(backup.revision).segments
+        ):
+            return
+        is_expected = backup.has_log or not self._folders.list_newest(1).segments
+        if is_expected and self._segments.is_absent(backup.name):
+            name = f"{backup.name}{LOG_SUFFIX}/*{SEGMENT_SUFFIX}"
+            raise LogBroken(name, _FOLDER_MISSING, reached, self._last_seen_at(reached))
 
     def gap_error(self, after: int, until: int, fault: str = "is missing") -> LogBroken:
         """Return the error for the missing segments between the revisions `after` and `until`.

@@ -101,10 +101,8 @@ def backup_name_of_file(file: str, suffix: str) -> str:
     return name if file.endswith(suffix) and is_backup_name(name) else ""
 
 
-FORMAT = 1
-ENCRYPTED_FORMAT = 2
-"""Versions without encryption cannot read such a manifest, so they neither restore nor delete its
-backup."""
+FORMAT, ENCRYPTED_FORMAT, COMPRESSED_FORMAT = FORMATS = 1, 2, 3
+"""Earlier versions cannot read a later format, so they neither restore nor delete its backup."""
 MISSING_AT_TARGET = "is missing at the backup target, which may not be mounted"
 """Every error about a missing backup that is known to exist contains this text."""
 
@@ -154,7 +152,7 @@ class Manifest:
     A manifest exists only if the snapshot is complete and has been read back.
     """
 
-    format: int = field(default=FORMAT, validator=validators.in_((FORMAT, ENCRYPTED_FORMAT)))
+    format: int = field(default=FORMAT, validator=validators.in_(FORMATS))
     name: str
     cluster: str
     """The cluster's name."""
@@ -177,6 +175,10 @@ class Manifest:
     """The hash of the whole snapshot, in hex."""
     encryption: Encryption | None = None
     """None if the snapshot is not encrypted.  `size` and `sha256` always describe the plaintext."""
+    compressed_size: int = 0
+    """The size after zstd and before the encryption; 0 if the snapshot is not compressed."""
+    has_log: bool = False
+    """Whether the folder of its change log was created before this manifest was written."""
     tool: str
     """The name and version of the program that took the backup."""
     survivor: bool = False
@@ -211,14 +213,22 @@ class Manifest:
     """Each -restore-from or -adopt that this cluster, or one that it continues, was run with."""
 
     @property
+    def is_followed(self) -> bool:
+        """Return whether the change log was running when the backup began."""
+        return self.users is not None  # only the log's follower reads them
+
+    @property
     def public_keys(self) -> tuple[str, ...]:
         """Return the keys that the snapshot is encrypted for; () if it is not encrypted."""
         return self.encryption.recipients if self.encryption else ()
 
 
-def with_encryption(manifest: Manifest, encryption: Encryption) -> Manifest:
-    """Return a copy of `manifest` for a snapshot that is stored encrypted."""
-    return evolve(manifest, format=ENCRYPTED_FORMAT, encryption=encryption)
+def stored_as(
+    manifest: Manifest, *, compressed_size: int = 0, encryption: Encryption | None = None
+) -> Manifest:
+    """Return a copy of `manifest` for a snapshot that is stored compressed, encrypted or both."""
+    version = COMPRESSED_FORMAT if compressed_size else ENCRYPTED_FORMAT if encryption else FORMAT
+    return evolve(manifest, format=version, compressed_size=compressed_size, encryption=encryption)
 
 
 _converter = cattrs.Converter()
@@ -239,10 +249,11 @@ def decode(data: bytes, cluster: str, name: str) -> Manifest:
     except Exception as error:
         # cattrs can raise an ExceptionGroup of any errors.  All make the manifest unusable.
         raise BadManifest(f"the manifest of {name} cannot be read") from error
-    has_encrypted_format = manifest.format == ENCRYPTED_FORMAT
-    is_encrypted = manifest.encryption is not None
-    if has_encrypted_format != is_encrypted:
-        raise BadManifest(f"the manifest of {name} has a format that does not match its encryption")
+    stored = stored_as(
+        manifest, compressed_size=manifest.compressed_size, encryption=manifest.encryption
+    )
+    if manifest.format != stored.format:
+        raise BadManifest(f"the manifest of {name} has a format that does not match its content")
     if (manifest.cluster, manifest.name) != (cluster, name):
         raise BadManifest(f"the manifest of {name} says it is {manifest.cluster}/{manifest.name}")
     return manifest

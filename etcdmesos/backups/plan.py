@@ -270,6 +270,8 @@ def _plan_to_log_end(base: Manifest, log: Log, *, stop_at_damage: bool) -> Plan:
     last_revision = log.last_revision_to_replay(base.revision)
     if stop_at_damage:
         last_revision = _last_intact_revision(log, base.revision, last_revision)
+    else:
+        log.require_folder_of(base)
     end_times = (extent.until for extent, _ in log.segments_ending_at(last_revision))
     end_time = max(end_times, default=base.taken_at)
     closed = log.is_closed_at(last_revision)

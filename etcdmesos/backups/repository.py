@@ -25,6 +25,9 @@ class _NoSegments:
     def listings(self, folders: Sequence[str]) -> Iterable[Sequence[Extent]]:
         return [()] * len(folders)
 
+    def is_absent(self, _folder: str) -> bool:
+        return False
+
     def read(self, *_: object) -> Segment:
         raise BadSegment("is missing")
 

@@ -197,7 +197,7 @@ class Client:
         request = restore.RestoreRequest(
             source, at=at, older=older, over_living=over_living, without_leased=without_leased
         )
-        return restore.start(self.connection, request)
+        return restore.start(self.connection, request.resolved(self.connection))
 
     def cancel_restore(self) -> Operation:
         """Cancel the restore of a lost cluster, unless its new member is already launched."""

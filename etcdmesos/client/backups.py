@@ -120,8 +120,9 @@ def verify_snapshot(selection: Selection) -> tuple[float, Drill | None]:
     drill = folder.view.catalogue.drills.get(manifest.name)
     if drill is not None and not drill.passed:
         raise NoBackup(f"{manifest.name} {drill.result}")
+    selection.plan.log.require_folder_of(manifest)
     began = time.monotonic()
-    folder.repository.check(manifest, seconds=selection.config.seconds)
+    folder.repository.check(manifest, seconds=selection.seconds)
     return round(time.monotonic() - began, 1), drill
 
 
@@ -129,10 +130,9 @@ def verify_snapshot(selection: Selection) -> tuple[float, Drill | None]:
 def verify_restore(selection: Selection, etcd: EtcdPrograms) -> TrialResult:
     """Restore the snapshot, start etcd on it, and compare its hash."""
     repository, manifest = selection.folder.repository, selection.plan.base
+    selection.plan.log.require_folder_of(manifest)
     with _restore_tools(selection, etcd) as tools:
-        result = trial_restore(
-            repository, manifest, tools, threading.Event(), selection.config.seconds
-        )
+        result = trial_restore(repository, manifest, tools, threading.Event(), selection.seconds)
     if result.log_matches is False:  # None means that the change log was not compared
         raise NoBackup(f"{manifest.name} restores, but {result.log_failure}: take a new backup")
     return result
@@ -150,14 +150,14 @@ def verify_log(selection: Selection) -> int | None:
 
 
 @backup_errors()
-def describe_overdue(selection: Selection) -> str:
+def describe_overdue(selection: Selection, now: float) -> str:
     """Say why the selected backup is too old to be the newest, or return "".
 
     The interval is the one that the backup has stored, so this needs no scheduler.
     """
     backup, log = selection.plan.base, selection.plan.log
     saved = settings_in(backup, ClusterConfig()) if backup.settings else None
-    age = time.time() - backup.taken_at  # noqa: TID251
+    age = now - backup.taken_at
     if saved is None or age <= OVERDUE_INTERVALS * saved.config.backup_interval:
         return ""
     if log.is_closed_at(log.end().revision):

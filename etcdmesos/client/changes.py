@@ -1,6 +1,5 @@
 """Reads the puts and deletes of a period from the change log at the backup target."""
 
-import time
 from collections.abc import Iterator, Sequence
 
 from attrs import frozen
@@ -73,7 +72,7 @@ class History:
 
 def open_history(connection: Connection, config: RepositoryConfig, period: Period) -> History:
     """Find the change log of `period`.  Raises EtcdMesosError."""
-    ends_in_future = period.until is None or period.until.time > time.time()  # noqa: TID251
+    ends_in_future = period.until is None or period.until.time > connection.now()
     folder = open_folder(connection, Location(config), END if ends_in_future else period.until)
     origin = latest_origin(folder.view, folder.request)
     excerpts = excerpts_for_period(folder.view, origin, period)
@@ -83,7 +82,7 @@ def open_history(connection: Connection, config: RepositoryConfig, period: Perio
     for bound in (period.since, period.until):
         if bound and bound.revision:
             _check_revision(bound, logs, connection.reporter)
-    if period.since and period.since.time > time.time():  # noqa: TID251
+    if period.since and period.since.time > connection.now():
         connection.reporter.warning(
             f"warning: {period.since} is in the future: check the time zone"
         )

@@ -3,6 +3,7 @@
 Every request except a stream ends within SECONDS, however slowly the response arrives.
 """
 
+import contextlib
 import http.client
 import json
 import math
@@ -19,6 +20,7 @@ from attrs import field, frozen
 from etcdmesos.adapters.certificates.identity import Identity, IdentityProvider
 from etcdmesos.adapters.http import host_names
 from etcdmesos.adapters.http.client import (
+    TIME_HEADER,
     Limits,
     NotConnected,
     RequestFailed,
@@ -39,6 +41,8 @@ SECONDS = 15.0
 """The timeout for one response.  It is a little longer than a scheduler may take for a POST."""
 STREAM_IDLE_SECONDS = 15.0
 """How long a stream may be silent.  Schedulers send something every 5 seconds."""
+MIN_CLOCK_OFFSET = 1.0
+"""A smaller difference between two clocks may be only the delay of the response."""
 RETRY_SECONDS = 1.0
 """The delay before the client looks for the leader again, after its stream has ended."""
 STANDBY_SECONDS = 5.0
@@ -144,6 +148,12 @@ class Connection:
         self._addresses = schedulers if callable(schedulers) else partial(schedulers.split, ",")
         self._token = token
         self._awaited_holder = ""
+        self.clock_offset = 0.0
+        """The seconds by which the scheduler's clock was ahead of ours in its last response."""
+
+    def now(self) -> float:
+        """Return the Unix time on the scheduler's clock, or on ours until a scheduler answers."""
+        return time.time() + self.clock_offset  # noqa: TID251
 
     def status_and_dashboard(self) -> tuple[Document, str]:
         """Return the leader's status and the URL of its dashboard, or else a standby's."""
@@ -423,6 +433,9 @@ class Connection:
                 body=sent,
                 tls_identity=self._tls_identity,
             ) as response:
+                with contextlib.suppress(KeyError, ValueError):
+                    offset = float(response.headers[TIME_HEADER]) - time.time()  # noqa: TID251
+                    self.clock_offset = offset if MIN_CLOCK_OFFSET < abs(offset) < math.inf else 0.0
                 return response.status, response.body(MAX_RESPONSE_BYTES)
         except RequestFailed as error:
             advice = self._tls_advice(url, error) or _own_name_advice(url, error)

@@ -123,7 +123,7 @@ class DryRuns:
         request = restore.RestoreRequest(
             source, at=at, older=older, over_living=over_living, without_leased=without_leased
         )
-        return DryRun(restore.dry_run(self._connection, request))
+        return DryRun(restore.dry_run(self._connection, request.resolved(self._connection)))
 
     def declare_dead(self, *members: str) -> DryRun:
         """Describe what would happen if these members were declared dead."""

@@ -15,6 +15,7 @@ from etcdmesos.adapters.etcd_files.database import Database
 from etcdmesos.backups.keys import KeyRestoreOptions, key_text
 from etcdmesos.backups.source import LATEST
 from etcdmesos.client.admin import Client
+from etcdmesos.client.clock import moment_to_restore
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import KeyRestoreFailed
 from etcdmesos.client.key_restore_journal import Journal
@@ -75,7 +76,8 @@ def plan_key_restore(
         overwrite_leased=overwrite_leased,
         skip_leased=not key if skip_leased is None else skip_leased,
     )
-    config, moment = config or KeysConfig(), parse_moment(at)
+    config = config or KeysConfig()
+    moment = moment_to_restore(client.connection, parse_moment(at), source)
     keys = key_client(client.status(), config)
     with closing(keys), source_snapshot(client.connection, config, source, moment) as snapshot:
         yield KeyRestorePlan(client.connection, keys, source, snapshot, options)

@@ -27,7 +27,8 @@ class RepositoryConfig(TargetConfig):
         "the cluster's name; with -backup-url, whose backups to read")
     framework_name: str = f.setting(f.text, "",
         "whose backups to use, with -backup-url", unset="the only framework that has backups there")
-    seconds: float = f.setting(f.duration, 3600.0, "timeout for reading a backup")
+    seconds: float = f.setting(f.duration, 3600.0,
+        "timeout for reading a backup, besides a second for each MiB")
     work_dir: str = f.setting(f.text, "", "directory to restore in", unset="a temporary directory")
     # fmt: on
     backup_target: Target | None = field(default=None, repr=False)  # it may hold credentials

@@ -31,8 +31,9 @@ def await_log(connection: Connection, at: Moment) -> Document:
     Stop waiting after `LOG_WAIT_SECONDS`, or if the scheduler is not about to store more.
     """
     began, reported = time.monotonic(), False
-    now = time.time()  # noqa: TID251
-    while _should_wait_for_log(status := connection.get("status"), at, now):
+    status = connection.get("status")
+    now = connection.now()
+    while _should_wait_for_log(status, at, now):
         waited = time.monotonic() - began
         if waited > LOG_WAIT_SECONDS:
             break
@@ -40,6 +41,7 @@ def await_log(connection: Connection, at: Moment) -> Document:
             connection.reporter.info("waiting for the newest writes to be stored in the change log")
             reported = True
         time.sleep(POLL_SECONDS)
+        status = connection.get("status")
     return dict(status)
 
 

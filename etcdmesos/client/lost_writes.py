@@ -3,6 +3,7 @@
 This process reads the former member's snapshot and writes to the cluster, as etcdctl would.
 """
 
+import math
 import os
 import tempfile
 import time
@@ -286,7 +287,7 @@ def _download(connection: Connection, member: str, config: KeysConfig, stack: Ex
         folder = tempfile.TemporaryDirectory(prefix="etcd-mesos-", dir=config.work_dir or None)
         path = Path(stack.enter_context(folder)) / "snapshot.db"
         with path.open("wb") as file:
-            file.writelines(connection.download(route, config.seconds))
+            file.writelines(connection.download(route, math.inf))
     except OSError as error:
         reason = error.strerror or error
         raise KeyRestoreFailed(f"fetching the snapshot of {member}: {reason}") from None

@@ -19,12 +19,14 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup, Source
+from etcdmesos.client.clock import moment_to_restore
 from etcdmesos.client.connection import Connection
 from etcdmesos.client.errors import NoBackup
 from etcdmesos.client.location import Location, RepositoryConfig, own_backups_request, with_target
 from etcdmesos.client.log_tail import await_log, change_log_status, log_reaches, window_end
 from etcdmesos.client.reporter import Reporter
 from etcdmesos.client.status import Document
+from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 from etcdmesos.config.target import private_keys, target_access
 from etcdmesos.errors import BadUsage
 from etcdmesos.units import iso_ms
@@ -109,7 +111,6 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     scheduler knows whether anything was written since the last stored segment.
     """
     config = location.config
-    now = time.time()  # noqa: TID251
     status: Document = {}
     # Several frameworks can share a folder, so select whose backups to use.
     owner_filter = location.request or Request(owner=config.framework_name)
@@ -125,6 +126,7 @@ def open_folder(connection: Connection, location: Location, at: Moment | None) -
     if at is not None and (log := change_log_status(status)) is not None:
         # Update `view` in place with the idle time since the last stored segment.
         _extend_to_scheduler_log_end(view, log)
+        now = connection.now()
         behind = log["unstored_seconds"] > 0 and at.time <= now and not log_reaches(log, at, now)
         if behind:
             connection.reporter.caveat(_unstored_writes_warning(log))
@@ -177,13 +179,18 @@ class Selection:
     config: RepositoryConfig
     reporter: Reporter
 
+    @property
+    def seconds(self) -> float:
+        """Return the timeout for reading the snapshot, which grows with its size."""
+        return self.config.seconds + self.plan.base.size / MIN_TRANSFER_BYTES_PER_SECOND
+
     @backup_errors()
     def write(self, path: Path) -> Rebuilt:
         """Write the snapshot, which appears at `path` only once it is complete.
 
         Raises EtcdMesosError and OSError.
         """
-        snapshot = rebuild(self.folder.repository, self.plan, path, seconds=self.config.seconds)
+        snapshot = rebuild(self.folder.repository, self.plan, path, seconds=self.seconds)
         if snapshot.caveat:
             self.reporter.caveat(snapshot.caveat)
         return snapshot
@@ -204,6 +211,8 @@ def select(
     `snapshot_alone` skips the change log unless `at` is set.  `into_running` means that the
     restore goes into a running cluster.
     """
+    if not location.config.backup_url:  # otherwise no scheduler is needed
+        at = moment_to_restore(connection, at)
     source = source_named(name, report_moment(connection.reporter, at))
     folder = open_folder(connection, location, source.at)
     plan = folder.plan(source, snapshot_alone=snapshot_alone, into_running=into_running)
@@ -220,4 +229,5 @@ def scratch_file(config: RepositoryConfig, cleanup: ExitStack) -> Iterator[Path]
         )
         yield Path(cleanup.enter_context(folder)) / "snapshot.db"
     except OSError as error:
-        raise NoBackup(f"fetching the backup: {error.strerror or error}") from None
+        where, why = config.work_dir or tempfile.gettempdir(), error.strerror or error
+        raise NoBackup(f"fetching the backup into {where}: {why}: set another -work-dir") from None

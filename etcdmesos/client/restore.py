@@ -1,17 +1,17 @@
 """Restores a whole cluster.  The scheduler does the work, and this module follows it."""
 
 import math
-import time
 from contextlib import suppress
 from typing import Any
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from etcdmesos.adapters.moments import ParsedMoment
 from etcdmesos.backups.manifest import is_backup_name
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import LATEST, DamagedBackup, NoSuchBackup
 from etcdmesos.client import outcomes, repository
+from etcdmesos.client.clock import moment_to_restore
 from etcdmesos.client.connection import Accepted, Connection, query_string
 from etcdmesos.client.errors import NoAnswer, OperationFailed, Refused
 from etcdmesos.client.location import RepositoryConfig, locate_source, split_url
@@ -24,8 +24,9 @@ from etcdmesos.errors import BadUsage, EtcdMesosError
 
 RECENT_SECONDS = 5.0
 """The scheduler may not have read the cluster since a moment that is this recent."""
-COMPARISON_SECONDS = 180.0
-"""The timeout for comparing leased keys: the scheduler reads the backup and the whole cluster."""
+COMPARISON_SECONDS = 86400.0
+"""To compare leased keys, the scheduler reads the backup and the whole cluster.  It limits that
+itself, and keepalives show if it is gone."""
 
 
 @frozen
@@ -37,6 +38,10 @@ class RestoreRequest:
     older: bool
     over_living: bool
     without_leased: bool | None
+
+    def resolved(self, connection: Connection) -> RestoreRequest:
+        """Return a copy whose time is on the scheduler's clock.  Raises Refused."""
+        return evolve(self, at=moment_to_restore(connection, self.at, self.source))
 
     def fields(self) -> dict[str, Any]:
         """Return the request's body.  Optional fields are sent only if they are set."""
@@ -120,7 +125,7 @@ def start(connection: Connection, request: RestoreRequest) -> Restore:
     connection.require_token()
     at = request.at.moment if request.at else None
     # A URL may name another cluster's backups, whose log this scheduler does not write.
-    if at and at.time > time.time() - RECENT_SECONDS and "://" not in request.source:  # noqa: TID251
+    if at and at.time > connection.now() - RECENT_SECONDS and "://" not in request.source:
         await_log(connection, at)
     before = connection.get("status")
     seconds = COMPARISON_SECONDS if request.over_living and request.without_leased is None else 0.0

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from etcdmesos.adapters.backups.age import DecryptionFailed
-from etcdmesos.adapters.backups.decrypted_file import in_plaintext
+from etcdmesos.adapters.backups.compressed import Undecodable
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, rewind_snapshot
 from etcdmesos.adapters.backups.repository import file_url_path
+from etcdmesos.adapters.backups.unpacking import in_plaintext
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.moments import ParsedMoment
 from etcdmesos.backups.manifest import MANIFEST_SUFFIX, is_backup_name
@@ -83,12 +83,12 @@ def local_path(source: str, *, at_moment: bool) -> Path | None:
 
 @contextmanager
 def local_snapshot(path: Path, config: RepositoryConfig) -> Iterator[Path]:
-    """Yield the snapshot at `path`, decrypted and verified.  Raises BadUsage and NoKey."""
+    """Yield the snapshot at `path`, unpacked and verified.  Raises BadUsage and NoKey."""
     keys = private_keys(config)
     with ExitStack() as stack:
         try:
             plain = stack.enter_context(in_plaintext(path, keys, work_dir=config.work_dir))
-        except DecryptionFailed as error:
+        except Undecodable as error:
             raise BadUsage(f"file://{path}: {error}") from None
         except OSError as error:
             raise BadUsage(f"file://{error.filename or path}: {error.strerror}") from None

@@ -578,6 +578,10 @@ class Code(enum.Enum):
         "{count:# proxy reports|# proxies report} an expired certificate ({host} since {until}), "
         "so applications there cannot connect: renew it with etcd-mesos-ctl client-cert"
     )
+    MASTER_CLOCK_DIFFERS = (
+        "this scheduler's clock is {seconds:.0f} s {said} the Mesos master's, so the times of "
+        "backups and events may be wrong: correct the wrong clock"
+    )
     CLOCKS_DIFFER = (
         "the clocks of this scheduler and of the agent of {member} differ by {seconds:.0f} s: "
         "correct the wrong one"

@@ -12,6 +12,7 @@ from typing import Any
 from attrs import evolve, fields_dict
 
 from etcdmesos.adapters.backups.catalogue import CatalogueCache, CatalogueReader
+from etcdmesos.adapters.backups.checking import try_reading
 from etcdmesos.adapters.backups.targets.trial_write import try_writing
 from etcdmesos.adapters.etcd.grpc_tls import IP_CONSTRAINTS
 from etcdmesos.adapters.mesos import room
@@ -329,8 +330,9 @@ class _Preflight:
         if backups.public_keys and not config.backup_private_key_file:
             log.warning("drills and restores cannot decrypt backups: set -backup-private-key-file")
         try_writing(access, name)
-        self._catalogue_reader = CatalogueReader(backups.open_target(), name, CatalogueCache())
-        self._catalogue_reader.read(self._now)
+        target = backups.open_target()
+        self._catalogue_reader = CatalogueReader(target, name, CatalogueCache())
+        try_reading(target, self._catalogue_reader.read(self._now), self._config.framework)
         encrypted = "encrypted" if backups.public_keys else "not encrypted"
         return f"wrote, read and deleted a test file for {access.url}; backups are {encrypted}"
 

@@ -55,7 +55,9 @@ class Range:
         origin_key, origin_count = origin = self.origin or (keys[0], count)
         # Aim below the limit, because a page that overflows needs another round.
         page_keys = max(1, limit * 3 // 4)
-        guesses = _extrapolate([origin_key, *keys], page_keys / (origin_count - remaining))
+        # After a compaction, the two counts may be of different revisions.
+        keys_since_origin = max(len(keys), origin_count - remaining)
+        guesses = _extrapolate([origin_key, *keys], page_keys / keys_since_origin)
         starts = [keys[-1] + b"\0"]
         for guess in islice(guesses, min(remaining // page_keys, ROUND_PAGES - 1)):
             if starts[-1] < guess and (guess < self.end or self.end == _NO_RANGE_END):
@@ -92,7 +94,7 @@ def read_in_order(
     """Yield the keys of the sorted `ranges`, in order.
 
     `read_pages(ranges, limit)` yields each range's first keys, and the number of keys in the range.
-    It may stop after any page.
+    It may stop before any page.
     """
     unread = list(ranges)
     buffered: list[Entry] = []
@@ -112,7 +114,7 @@ def read_in_order(
         buffered.sort(key=lambda entry: entry.key, reverse=True)
         while buffered and (not unread or buffered[-1].key < unread[0].start):
             yield buffered.pop()
-        entry_bytes = max(averages) or entry_bytes
+        entry_bytes = max(averages, default=0) or entry_bytes
         limit = max(1, min(PAGE_BYTES // entry_bytes, PAGE_KEYS))
         pages = max(1, min((BUFFER_BYTES - _size(buffered)) // (limit * entry_bytes), ROUND_PAGES))
 

@@ -322,6 +322,25 @@ class RestoreSeed(Paced):
 
 
 @frozen(kw_only=True)
+class PrepareSeed(Paced):
+    """Carry out `fetch`, and run the tool of `restore`, in PREPARED_FOLDER.  etcd may be running.
+
+    A RestoreSeed with the same snapshot and token uses the result.  A failure leaves no file.
+    """
+
+    fetch: FetchSnapshot
+    restore: RestoreSeed
+
+
+@frozen(kw_only=True)
+class DropPrepared(Command):
+    """Make the PrepareSeed in progress stop and fail, and delete PREPARED_FOLDER."""
+
+
+PREPARED_FOLDER = "reseed/prepared"
+
+
+@frozen(kw_only=True)
 class PutBack(Paced):
     """Undo a complete or partial RestoreSeed.
 

@@ -21,6 +21,7 @@ from etcdmesos.executor import (
     observe,
     orders,
     plans,
+    preparation,
     snapshots,
     termination,
 )
@@ -205,6 +206,7 @@ def final_update_acknowledged_or_timed_out(context: Context) -> bool:
 ACTIONS: Mapping[str, Callable[[Context], Context]] = functions_defined_in(
     *(agent, backups, certificates, copies, crashes, holding, observe, orders, plans, snapshots),
     log_memory,
+    preparation,
     termination,
 )
 """The actions that `statecharts/executor.yaml` can name.  Each is in the module of its subject."""

@@ -17,6 +17,8 @@ from etcdmesos.protocol.orders import (
     ExtendSnapshot,
     FetchBackup,
     NewCertificate,
+    Preparation,
+    PrepareSeed,
     Report,
     SavedSnapshot,
     Seed,
@@ -264,6 +266,10 @@ class Reseed:
     """The extension of the snapshot that is requested or in progress."""
     extended: SavedSnapshot | None = None
     """`snapshot` plus revisions of the change log, written in the record's generation."""
+    prepare: PrepareSeed | None = None
+    """The last command to prepare a seed.  It expires at `prepare_until`, unless it is repeated."""
+    prepare_until: float = 0.0
+    preparation: Preparation | None = None
     seed: Seed | None = None
     """The Seed command that is requested or in progress."""
     accepted_seed_generation: int = 0
@@ -292,9 +298,14 @@ class Reseed:
     last_report: Report | None = None
     """The last report that was sent."""
 
+    @property
+    def prepared(self) -> SavedSnapshot | None:
+        """Return the backup that was downloaded and restored in advance, or None."""
+        return self.preparation.snapshot if self.preparation else None
+
     def find_snapshot(self, sha256: str) -> SavedSnapshot | None:
-        """Return the member's snapshot with this hash, with or without the change log, or None."""
-        for snapshot in (self.snapshot, self.extended):
+        """Return the snapshot with this hash from which the member can be seeded, or None."""
+        for snapshot in (self.prepared, self.snapshot, self.extended):
             if snapshot and snapshot.sha256 == sha256:
                 return snapshot
         return None

@@ -18,6 +18,7 @@ from etcdmesos.executor.holding import (
     handle_unreadable_log,
 )
 from etcdmesos.executor.model import NOT_SEEDED, Context, Held, LogEnd, Model, Process, Task
+from etcdmesos.executor.preparation import handle_preparation_result
 from etcdmesos.executor.settings import (
     LONG_OUTAGE_PROBE_INTERVAL,
     LONG_OUTAGE_SECONDS,
@@ -304,6 +305,8 @@ def handle_command_result(context: Context) -> Context:
             return _handle_reseed_result(context, event.command, event)
         case c.WriteExtended(order=extend):
             return handle_extend_failure(context, extend, error)
+        case c.PrepareSeed() as command:
+            return handle_preparation_result(context, command, error)
         case c.RemoveKept() as command:
             return handle_deletion_result(context, command, error)
         case c.InstallCertificate():

@@ -13,6 +13,7 @@ from etcdmesos.executor.commands import SearchLog, SendMessage
 from etcdmesos.executor.events import LogSearched, MessageReceived
 from etcdmesos.executor.holding import handle_discard, original_data_path
 from etcdmesos.executor.model import NOT_SEEDED, Context, Held, LogEnd, Model, Process, Reseed
+from etcdmesos.executor.preparation import handle_prepare_seed
 from etcdmesos.protocol.orders import (
     Backup,
     BadMessage,
@@ -30,6 +31,7 @@ from etcdmesos.protocol.orders import (
     MeasureCopy,
     NewCertificate,
     Order,
+    PrepareSeed,
     Release,
     Report,
     ReseedOrder,
@@ -124,6 +126,8 @@ def _dispatch_command(context: Context, command: Order) -> Context:
         return handle_backup_command(context, command)
     if isinstance(command, NewCertificate):
         return handle_new_certificate(context, command)
+    if isinstance(command, PrepareSeed):
+        return handle_prepare_seed(context, command)
     if isinstance(command, Discard):
         return handle_discard(context, command)
     if isinstance(command, CheckLog):
@@ -409,6 +413,7 @@ def _build_report(model: Model) -> Report:
         failed=reseed.failed,
         reason=reseed.reason,
         kept=reseed.kept,
+        preparation=reseed.preparation,
     )
 
 

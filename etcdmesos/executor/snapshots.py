@@ -311,7 +311,7 @@ def plan_restore(context: Context) -> Context:
     space = reclaimable_space(model)
     assert chosen is not None
     if reseed.snapshot is not None and chosen != reseed.snapshot:
-        # The order chose the snapshot that was extended with the change log.  So the plain one is
+        # The order chose an extended snapshot or a prepared backup.  So the plain snapshot is
         # spare: it may be deleted if the disk is too full.
         space = evolve(space, spare=(*space.spare, reseed.snapshot.path))
     # Remember the member as it is now, so that the reseed can be rolled back.

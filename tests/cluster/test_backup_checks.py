@@ -95,7 +95,7 @@ class BackupSite(Stage):
             if upload.public_keys:
                 encryption = manifests.Encryption(recipients=upload.public_keys, size=3, sha256="")
                 event = evolve(
-                    event, manifest=manifests.with_encryption(event.manifest, encryption)
+                    event, manifest=manifests.stored_as(event.manifest, encryption=encryption)
                 )
             self.store_backup(event.manifest)
         before = self.model

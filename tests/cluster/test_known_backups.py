@@ -4,7 +4,7 @@ import pytest
 from attrs import evolve
 
 from etcdmesos.backups import manifest as manifests
-from etcdmesos.backups.manifest import MISSING_AT_TARGET, Encryption, MissingBackup, with_encryption
+from etcdmesos.backups.manifest import MISSING_AT_TARGET, Encryption, MissingBackup, stored_as
 from etcdmesos.cluster.queries.setting_values import values_in_effect
 from etcdmesos.cluster.safety.gate import expired_backups
 from etcdmesos.cluster.state import commands as c
@@ -174,7 +174,7 @@ def list_backups(stage, *fields, origin=backed_up.ORIGIN, owner=OWN_FRAMEWORK):
     backups = []
     for number, own in enumerate(fields):
         manifest = backed_up.manifest(backed_up.name_at(3000 * number, origin), 3000 * number)
-        manifest = with_encryption(evolve(manifest, framework=owner, **own), encryption)
+        manifest = stored_as(evolve(manifest, framework=owner, **own), encryption=encryption)
         backups.append(manifests.decode(manifests.encode(manifest), "c", manifest.name))
     stage.feed(CatalogueRead(catalogue=evolve(backed_up.catalogue(), backups=tuple(backups))))
 

@@ -41,8 +41,6 @@ from etcdmesos.etcd.users import Users
 from etcdmesos.units import counted
 
 PAGE_SECONDS = 10.0
-CLUSTER_SECONDS = 120.0
-"""The time limit for reading all keys of the cluster."""
 TTL_SECONDS = 10.0
 """The time limit for reading the TTLs.  Each lease needs its own request."""
 MAX_LEASES = 1000
@@ -131,7 +129,7 @@ class LeasedKeys:
                 snapshots.temporary_copy(checked.point, check.seconds, check.room) as path,
                 Database(path) as database,
             ):
-                cluster = leases.collect(_with_time_limit(keys.read_prefix(b"")))
+                cluster = leases.collect(keys.read_prefix(b""))
                 changes = leased_changes(database.newest(b""), cluster, without_leased=bool(drop))
         lock_warning = two_lock_holders_warning(leases.read_ttls(keys.granted_ttls)) if drop else ""
         count = sum(names.count for names in changes.values()) if drop is None else 0
@@ -177,11 +175,3 @@ class ClusterLeases:
                 return None
             ttls[key] = ttl
         return ttls
-
-
-def _with_time_limit(entries: Iterable[Entry]) -> Iterator[Entry]:
-    deadline = time.monotonic() + CLUSTER_SECONDS
-    for entry in entries:
-        if time.monotonic() > deadline:
-            raise Refused(504, f"reading the cluster's keys took more than {CLUSTER_SECONDS:g} s")
-        yield entry

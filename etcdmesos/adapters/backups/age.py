@@ -15,6 +15,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 import pyrage
 from attrs import field, frozen
 
+from etcdmesos.adapters.backups.compressed import Undecodable, starts_with
 from etcdmesos.backups.manifest import NoKey as NoKey
 from etcdmesos.errors import BadUsage, EtcdMesosError
 
@@ -27,7 +28,7 @@ _CHUNK_BYTES = 64 * 1024
 _TAG_BYTES = 16
 
 
-class DecryptionFailed(EtcdMesosError):
+class DecryptionFailed(Undecodable):
     """The encrypted data was changed or cut short."""
 
 
@@ -67,15 +68,17 @@ NO_KEYS = PrivateKeys()
 
 
 def encrypt(
-    blocks: Iterable[bytes], size: int, recipients: Sequence[str]
-) -> tuple[int, Iterator[bytes]]:
+    blocks: Iterable[bytes], size: int | None, recipients: Sequence[str]
+) -> tuple[int | None, Iterator[bytes]]:
     """Encrypt `size` bytes for these public keys, and return the result's size and blocks.
 
-    The first blocks are read at once, because the length of age's header varies.  Whatever `blocks`
-    raises is passed on, and the result is then an incomplete age file.
+    A size of None is unknown.  Otherwise the first blocks are read at once, because the length of
+    age's header varies.  Whatever `blocks` raises is passed on, and leaves the age file incomplete.
     """
     keys = [pyrage.x25519.Recipient.from_str(recipient) for recipient in recipients]
     stream = _pipe_through(lambda pipe: pyrage.encrypt_io(pipe, pipe, keys), blocks)
+    if size is None:
+        return None, stream
     start = b""
     while (header := _HEADER.match(start)) is None:
         start += next(stream)
@@ -118,11 +121,8 @@ def decrypt(
 
 def decrypt_if_encrypted(blocks: Iterator[bytes], keys: PrivateKeys, name: str) -> Iterator[bytes]:
     """Yield `blocks`, decrypted if they are encrypted.  Raises the same errors as `decrypt`."""
-    start = b""
-    while len(start) < len(MAGIC) and (block := next(blocks, b"")):
-        start += block
-    all_blocks = itertools.chain([start], blocks)
-    yield from decrypt(all_blocks, keys, name) if start.startswith(MAGIC) else all_blocks
+    is_encrypted, blocks = starts_with(blocks, MAGIC)
+    yield from decrypt(blocks, keys, name) if is_encrypted else blocks
 
 
 # pyrage reads from one file and writes to another in a single call.  To get an iterator, that call

@@ -92,7 +92,7 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             return UploadPrepared(name=name, taken_at=taken_at(name), way=upload_target)
         case c.VerifyBackup(manifest=manifest, way=upload_target, tags=part_etags):
             target.finish(manifest.name + SNAPSHOT_SUFFIX, upload_target, part_etags)
-            repository.verify_and_commit(manifest, seconds=command.seconds)
+            manifest = repository.verify_and_commit(manifest, seconds=command.seconds)
             return BackupVerified(manifest=manifest)
         case c.SaveDrill(drill=drill):
             repository.save_drill(drill)
@@ -112,6 +112,7 @@ def carry_out(command: Command, target: Target, repository: BackupRepository) ->
             # backup with a manifest is complete, so keep it.
             if name + MANIFEST_SUFFIX not in target.files():
                 target.abandon(name + SNAPSHOT_SUFFIX, upload_target)
+                repository.log.delete(name)
             return CommandDone(command=command)
         case _:
             assert isinstance(command, c.DeleteBackup)

@@ -17,7 +17,7 @@ from etcdmesos.adapters.backups.target import SHORT_LIMITS, NotThere, Target, Wi
 from etcdmesos.backups.changes import BadSegment, Extent, Segment
 from etcdmesos.backups.history import merge_extents
 from etcdmesos.backups.log import segment_path
-from etcdmesos.backups.manifest import LOG_SUFFIX, Catalogue, NoKey
+from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Catalogue, NoKey
 from etcdmesos.backups.plan import Plan, Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.restorable import Fault, encryption_fault, log_fault, round_robin
@@ -60,6 +60,10 @@ class _SegmentListings:
         """Return the usable change log segments of each of `folders`, in the same order."""
         return [self.usable_extents(folder) for folder in folders]
 
+    def is_absent(self, _folder: str) -> bool:
+        """Return False: `log_fault` compares the folder with what this scheduler has stored."""
+        return False
+
     def read(self, *_: object) -> Segment:
         """Raise BadSegment, so that planning a restore for the check downloads no segment."""
         raise BadSegment("was not read")
@@ -79,9 +83,8 @@ class Checker:
         lists_deleted: bool = False,
     ) -> None:
         """`keys` decrypt sample segments.  Set `lists_deleted` if listings may be out of date."""
-        self._target = target
         self._reader = CatalogueReader(target, cluster, cache)
-        self._log = ChangeLog(target, keys)
+        self._log = ChangeLog(target, keys, lambda: self._reader.listed_files or target.files())
         self._wall_clock = wall_clock
         self._keys = keys
         self._lists_deleted = lists_deleted
@@ -196,13 +199,22 @@ class Checker:
 
         If it is unavailable, mark it unusable and return b"".
         """
-        log_folder = self._target.below(folder + LOG_SUFFIX)
         try:
-            with log_folder.read(extent.file_name, seconds=SHORT_LIMITS.total) as blocks:
+            with self._log.places.read(folder, extent.file_name, SHORT_LIMITS.total) as blocks:
                 return bytes(islice(chain.from_iterable(blocks), len(age.MAGIC)))
         except NotThere, Withheld:
             self._unusable_paths.add(segment_path(folder, extent))
             return b""
+
+
+def try_reading(target: Target, catalogue: Catalogue, framework: str) -> None:
+    """Open the newest backup and list its log, as a restore would.  Raises EtcdMesosError."""
+    view = RepositoryView(catalogue, ChangeLog(target))
+    timeline = next((line for line in view.timelines if line.owner == framework), None)
+    if timeline is not None and timeline.backups:
+        newest = timeline.backups[0]
+        with target.read(newest.name + SNAPSHOT_SUFFIX, seconds=SHORT_LIMITS.total):
+            view.log(timeline).require_folder_of(newest)
 
 
 class CheckPort(Port):

@@ -4,7 +4,7 @@ import contextlib
 import shutil
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import IO
 
@@ -14,7 +14,7 @@ from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
 from etcdmesos.adapters.backups.rebuild import rebuild
 from etcdmesos.adapters.backups.repository import BackupRepository, Damaged
-from etcdmesos.adapters.backups.scratch_etcd import ScratchEtcd, private_folder, scratch_etcd
+from etcdmesos.adapters.backups.scratch_etcd import private_folder, scratch_etcd
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.etcd.hashing import Hasher
 from etcdmesos.adapters.etcd.http import GatewayError
@@ -84,8 +84,6 @@ def trial_restore(
     tools: Tools,
     cancelled: threading.Event,
     seconds: float,
-    *,
-    with_log: bool = True,
 ) -> TrialResult:
     """Test a backup by restoring it, with its change log, into a scratch etcd.
 
@@ -97,22 +95,16 @@ def trial_restore(
         raise NotTried(
             f"it was taken with etcd {manifest.etcd_version}: set -etcd-bin to that version"
         )
-
-    log_revision = 0
-    log_failure = ""
-
-    def fetch(path: Path) -> None:
-        """Download the snapshot to `path`, and note how far the change log could be applied."""
-        nonlocal log_revision, log_failure
+    _programs_of(tools)  # fail before the download
+    with contextlib.ExitStack() as stack:
+        path = stack.enter_context(private_folder(tools.folder, manifest.size)) / SNAPSHOT
+        began = time.monotonic()
         try:
-            if with_log:
-                log_revision, log_failure = _fetch_with_log(repository, manifest, path, seconds)
-            else:
-                repository.fetch(manifest, path, seconds=seconds)
+            log_revision, log_failure = _fetch_with_log(repository, manifest, path, seconds)
         except Damaged as error:
             raise NotRestorable(str(error).removeprefix(f"{manifest.name} ")) from None
-
-    with _restored_etcd(fetch, manifest.size, tools, cancelled) as (scratch, fetch_seconds):
+        fetch_seconds = time.monotonic() - began
+        scratch = stack.enter_context(scratch_etcd(path, *_programs_of(tools), cancelled))
         expected = max(manifest.revision, log_revision)
         if scratch.revision < expected:
             raise NotRestorable(f"has revision {scratch.revision} instead of {expected}")
@@ -145,7 +137,11 @@ def _fetch_with_log(
     log ("" if there is none).
     """
     request = Request(source=Source(name=manifest.name, at=END))
-    full_plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
+    try:
+        full_plan = plan_restore(RepositoryView(repository.catalogue(), repository.log), request)
+    except LogBroken as error:
+        repository.fetch(manifest, path, seconds=seconds)
+        return 0, str(error)
     last_revision = full_plan.revision
     log_failure = ""
     while True:
@@ -173,30 +169,26 @@ def try_snapshot(
 
     Raises the same errors as `trial_restore`.
     """
-
-    def copy(path: Path) -> None:
+    with private_folder(tools.folder, size) as folder:
         content.seek(0)
-        with path.open("wb") as file:
+        with (folder / SNAPSHOT).open("wb") as file:
             shutil.copyfileobj(content, file)
+        try_in_place(folder / SNAPSHOT, tools, cancelled, expected)
 
-    with _restored_etcd(copy, size, tools, cancelled) as (scratch, _):
+
+def try_in_place(
+    snapshot: Path, tools: Tools, cancelled: threading.Event, expected: DataHash | None
+) -> None:
+    """Do as `try_snapshot`, with a file in a private folder.  The file is not changed."""
+    with scratch_etcd(snapshot, *_programs_of(tools), cancelled) as scratch:
         _verify_hash(scratch.hasher, expected)
 
 
-@contextlib.contextmanager
-def _restored_etcd(
-    fetch: Callable[[Path], None], size: int, tools: Tools, cancelled: threading.Event
-) -> Iterator[tuple[ScratchEtcd, float]]:
-    """Yield a scratch etcd on the snapshot that `fetch` writes, and the seconds `fetch` took."""
+def _programs_of(tools: Tools) -> tuple[Path, Path]:
+    """Return the paths of etcd and of the restore tool.  Raises NotTried."""
     if tools.restorer is None:
         raise NotTried("there is no etcdutl (before 3.5: etcdctl) next to etcd or on PATH")
-    etcd, tool = tools.etcd.resolve(), tools.restorer.resolve()
-    with private_folder(tools.folder, size) as folder:
-        began = time.monotonic()
-        fetch(folder / SNAPSHOT)
-        seconds = time.monotonic() - began
-        with scratch_etcd(folder / SNAPSHOT, etcd=etcd, tool=tool, cancelled=cancelled) as scratch:
-            yield scratch, seconds
+    return tools.etcd.resolve(), tools.restorer.resolve()
 
 
 def _verify_hash(hasher: Hasher, expected: DataHash | None) -> bool:

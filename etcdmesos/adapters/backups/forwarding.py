@@ -4,29 +4,27 @@ The executor is given a URL on the scheduler instead of one at the target.  The 
 tell the difference, except that the verified manifest says how the backup is stored.
 """
 
-import hashlib
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from functools import partial
 
 from attrs import evolve, frozen
 
-from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups import age, compressed
 from etcdmesos.adapters.backups.backup_port import BackupPort
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.target import ANY_SIZE, IDLE_SECONDS, Target, TargetFailed
+from etcdmesos.adapters.backups.target import IDLE_SECONDS, Target, TargetFailed
 from etcdmesos.adapters.backups.upload import UploadFailed, send
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.adapters.http.intake import Intake
 from etcdmesos.adapters.http.pinned import pin_certificate
-from etcdmesos.backups.manifest import Encryption, with_encryption
+from etcdmesos.backups.manifest import Encryption, stored_as
 from etcdmesos.cluster.state.commands import AbandonBackup, PrepareUpload, VerifyBackup
 from etcdmesos.cluster.state.events import UploadPrepared
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.protocol.orders import Means, UploadTarget, server_of
+from etcdmesos.protocol.orders import ANNOUNCED_SIZE, ANY_SIZE, Means, UploadTarget, server_of
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
 
@@ -78,13 +76,12 @@ class ForwardingBackupPort(BackupPort):
         prepared = super()._carry_out(command)
         assert isinstance(prepared, UploadPrepared)
         # `way` says where and how to upload the snapshot.
-        upload = _Upload(prepared.way, command.public_keys, command.seconds)
+        upload = _Upload(prepared.way, command)
         self._uploads[prepared.name] = upload
         path = self._intake.expect_upload(upload.run, seconds=command.seconds)
         url = pin_certificate(self._address + path, self._certificate)
-        return evolve(
-            prepared, way=UploadTarget(means=Means.PUT, parts=(url,), part_bytes=ANY_SIZE)
-        )
+        limit = ANY_SIZE if prepared.way.takes_unknown_size else ANNOUNCED_SIZE
+        return evolve(prepared, way=UploadTarget(means=Means.PUT, parts=(url,), part_bytes=limit))
 
     def _verify(self, command: VerifyBackup) -> Event:
         """Wait until the snapshot is forwarded, check its hash, and verify the target's copy."""
@@ -94,8 +91,9 @@ class ForwardingBackupPort(BackupPort):
         received = stored.snapshot
         if not received.is_intact or received.sha256 != manifest.sha256:
             raise TargetFailed(f"{manifest.name} was damaged on its way to the scheduler")
-        if stored.encryption is not None:
-            manifest = with_encryption(manifest, stored.encryption)
+        manifest = stored_as(
+            manifest, compressed_size=stored.compressed_size, encryption=stored.encryption
+        )
         verified = super()._carry_out(
             evolve(command, manifest=manifest, way=upload.upload_target, tags=stored.tags)
         )
@@ -107,6 +105,7 @@ class ForwardingBackupPort(BackupPort):
 class _UploadResult:
     snapshot: SnapshotHash
     """The hash of the plaintext that was received."""
+    compressed_size: int
     encryption: Encryption | None
     tags: tuple[str, ...]
 
@@ -114,17 +113,15 @@ class _UploadResult:
 class _Upload:
     """Forwards one snapshot to the target, and encrypts it if there are recipients."""
 
-    def __init__(
-        self, upload_target: UploadTarget, recipients: tuple[str, ...], seconds: float
-    ) -> None:
-        """`recipients` are the public keys to encrypt for.  `seconds` limits the upload."""
+    def __init__(self, upload_target: UploadTarget, command: PrepareUpload) -> None:
         self.upload_target = upload_target
-        self._recipients = recipients
-        self._deadline = time.monotonic() + seconds
+        self._recipients = command.public_keys
+        self._estimated_size = command.size
+        self._deadline = time.monotonic() + command.seconds
         self._stopped = threading.Event()
         self._outcome = Future[_UploadResult]()
 
-    def run(self, blocks: Iterator[bytes], size: int) -> None:
+    def run(self, blocks: Iterator[bytes], size: int | None) -> None:
         """Upload the executor's snapshot to the target, and save the outcome for `result`."""
         try:
             self._outcome.set_result(self._store(blocks, size))
@@ -144,30 +141,44 @@ class _Upload:
         except TimeoutError:
             raise TargetFailed("storing the backup took too long") from None
 
-    def _store(self, blocks: Iterator[bytes], size: int) -> _UploadResult:
+    def _store(self, blocks: Iterator[bytes], size: int | None) -> _UploadResult:
         """Upload `blocks`, encrypted if there are recipients, and return the hashes and ETags."""
-        snapshot = SnapshotHash()
-        ciphertext_hash = hashlib.sha256()
-        received = self._hashed_blocks(blocks, snapshot.update)
-        limits = Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic())
-        upload = partial(send, raise_if_cancelled=self._raise_if_cancelled)
-        if not self._recipients:
-            etags = upload(received, size, self.upload_target, limits)
-            return _UploadResult(snapshot=snapshot, encryption=None, tags=etags)
-        length, ciphertext = age.encrypt(received, size, self._recipients)
-        sent = self._hashed_blocks(ciphertext, ciphertext_hash.update)
-        etags = upload(sent, length, self.upload_target, limits)
-        encryption = Encryption(
-            recipients=self._recipients, size=length, sha256=ciphertext_hash.hexdigest()
-        )
-        return _UploadResult(snapshot=snapshot, encryption=encryption, tags=etags)
+        snapshot, sent, received_bytes = SnapshotHash(), SnapshotHash(), 0
+        is_compressed, blocks = compressed.starts_with(blocks, compressed.MAGIC)
+        unpacker = compressed.Unpacker()
 
-    def _hashed_blocks(
-        self, blocks: Iterator[bytes], update_hash: Callable[[bytes], None]
-    ) -> Iterator[bytes]:
+        def check(block: bytes) -> None:
+            nonlocal received_bytes
+            received_bytes += len(block)
+            for plain in unpacker.feed(block) if is_compressed else [block]:
+                snapshot.update(plain)
+
+        blocks = self._observed(blocks, check)
+        if self._recipients:
+            size, ciphertext = age.encrypt(blocks, size, self._recipients)
+            blocks = self._observed(ciphertext, sent.update)
+        etags = send(
+            blocks,
+            size or self._estimated_size,
+            self.upload_target,
+            Limits(idle=IDLE_SECONDS, total=self._deadline - time.monotonic()),
+            exact=size is not None,
+            raise_if_cancelled=self._raise_if_cancelled,
+        )
+        if is_compressed and not unpacker.is_complete:
+            raise UploadFailed("the compressed snapshot is incomplete")
+        encryption = Encryption(recipients=self._recipients, size=sent.size, sha256=sent.sha256)
+        return _UploadResult(
+            snapshot=snapshot,
+            compressed_size=received_bytes if is_compressed else 0,
+            encryption=encryption if self._recipients else None,
+            tags=etags,
+        )
+
+    def _observed(self, blocks: Iterator[bytes], see: Callable[[bytes], None]) -> Iterator[bytes]:
         for block in blocks:
             self._raise_if_cancelled()
-            update_hash(block)
+            see(block)
             yield block
 
     def _raise_if_cancelled(self) -> None:

@@ -6,17 +6,19 @@ A backup is complete once it has a manifest, which is written only after the sna
 import contextlib
 import hashlib
 import os
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from urllib.parse import unquote
 
-from attrs import frozen
+from attrs import evolve
 
-from etcdmesos.adapters.backups import age
+from etcdmesos.adapters.backups import age, compressed
 from etcdmesos.adapters.backups.catalogue import TIMESTAMP_FORMAT, CatalogueCache, CatalogueReader
 from etcdmesos.adapters.backups.change_log.segments import ChangeLog
 from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.unpacking import unpack
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import scan_for_alarms
 from etcdmesos.backups import drill as drills
@@ -30,15 +32,6 @@ from etcdmesos.backups.manifest import (
     Manifest,
     encode,
 )
-
-
-@frozen(kw_only=True)
-class SizeAndHash:
-    """The size and hash of a snapshot that was read from the target."""
-
-    size: int
-    sha256: str
-    """The hash of the whole snapshot, in hex."""
 
 
 class Damaged(TargetFailed):
@@ -63,9 +56,7 @@ class BackupRepository:
         """`target` is the folder of that cluster; `wall_clock` gives Unix time.  Only `check` and
         `fetch` need `keys`, for encrypted backups.  Instances for one folder may share a
         `cache`."""
-        self.log = ChangeLog(target, keys)
-        self.backups_with_alarms: set[str] = set()
-        """The names of the backups whose snapshots were read and may contain an etcd alarm."""
+        self.log = ChangeLog(target, keys, lambda: self._reader.listed_files or target.files())
         self._keys = keys
         self._target = target
         self._wall_clock = wall_clock
@@ -116,62 +107,59 @@ class BackupRepository:
             self._target.write(marker, uninstalled.CONTENT)
 
     @contextlib.contextmanager
-    def _open_snapshot(
-        self, name: str, encryption: names.Encryption | None, seconds: float
-    ) -> Iterator[Iterator[bytes]]:
-        """Open a backup's snapshot as blocks of plaintext.  Raises TargetFailed and NoKey."""
-        with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
-            try:
-                plain = blocks
-                if encryption is not None:
-                    plain = age.decrypt(blocks, self._keys, name, encryption.recipients)
-                yield scan_for_alarms(plain, lambda: self.backups_with_alarms.add(name))
-            except age.DecryptionFailed as error:
-                raise Damaged(f"{name} {error}") from None
+    def _open_stored(self, name: str, seconds: float) -> Iterator[Iterator[bytes]]:
+        """Open a backup's snapshot file.  Raises TargetFailed, also if unpacking it fails."""
+        try:
+            with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
+                yield blocks
+        except compressed.Undecodable as error:
+            raise Damaged(f"{name} {error}") from None
 
-    def read_back(
-        self, name: str, *, seconds: float, encryption: names.Encryption | None = None
-    ) -> SizeAndHash:
-        """Read a backup's whole snapshot, and return its size and hash.
+    def _plain(self, manifest: Manifest, stored: Iterator[bytes]) -> Iterator[bytes]:
+        return unpack(stored, self._keys, manifest.name, manifest.size, manifest.public_keys)
 
-        Raises Damaged unless it ends with etcd's integrity hash, and TargetFailed.
-        """
-        snapshot_hash = SnapshotHash()
-        with self._open_snapshot(name, encryption, seconds) as blocks:
-            for block in blocks:
-                snapshot_hash.update(block)
-        if not snapshot_hash.is_intact:
-            raise Damaged(f"{name} is damaged: its integrity hash is missing or wrong")
-        return SizeAndHash(size=snapshot_hash.size, sha256=snapshot_hash.sha256)
+    def verify_and_commit(self, manifest: Manifest, *, seconds: float) -> Manifest:
+        """Verify the uploaded snapshot, and complete the backup by writing its manifest.
 
-    def verify_and_commit(self, manifest: Manifest, *, seconds: float) -> None:
-        """Verify the uploaded snapshot, then write `manifest`, which completes the backup.
-
-        Needs no private key.  Raises TargetFailed.
+        Returns that manifest.  Needs no private key.  Raises TargetFailed.
         """
         if manifest.encryption is None:
-            self.check(manifest, seconds=seconds)
+            manifest = names.stored_as(manifest, compressed_size=self._read_back(manifest, seconds))
         else:
             # `encryption` has the size and hash of the encrypted file, so nothing is decrypted.
-            _check_size_and_hash(
-                manifest.name, self._hash_stored_file(manifest.name, seconds), manifest.encryption
-            )
+            with self._open_stored(manifest.name, seconds) as stored:
+                _check_size_and_hash(manifest.name, _hash_of(stored), manifest.encryption)
+        if manifest.is_followed:
+            with contextlib.suppress(TargetFailed):  # the follower reports that
+                self.log.begin(manifest.name)
+                manifest = evolve(manifest, has_log=True)
         self._target.write(manifest.name + names.MANIFEST_SUFFIX, encode(manifest))
+        return manifest
 
-    def check(self, manifest: Manifest, *, seconds: float) -> None:
-        """Raise Damaged unless the snapshot matches `manifest`.  Raises TargetFailed and NoKey."""
-        actual = self.read_back(manifest.name, seconds=seconds, encryption=manifest.encryption)
-        _check_size_and_hash(manifest.name, actual, manifest)
-
-    def _hash_stored_file(self, name: str, seconds: float) -> SizeAndHash:
-        """Return the size and hash of a backup's snapshot file, without decrypting it."""
+    def _read_back(self, manifest: Manifest, seconds: float) -> int:
+        """Verify a new, unencrypted snapshot.  Return its size if it is compressed, or else 0."""
         size = 0
-        digest = hashlib.sha256()
-        with self._target.read(name + names.SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
-            for block in blocks:
-                size += len(block)
-                digest.update(block)
-        return SizeAndHash(size=size, sha256=digest.hexdigest())
+
+        def counted(block: bytes) -> bytes:
+            nonlocal size
+            size += len(block)
+            return block
+
+        with self._open_stored(manifest.name, seconds) as stored:
+            # An executor of an earlier version does not compress.
+            is_compressed, stored = compressed.starts_with(stored, compressed.MAGIC)
+            _verify(manifest, self._plain(manifest, map(counted, stored)))
+        return size if is_compressed else 0
+
+    def check(self, manifest: Manifest, *, seconds: float) -> bool:
+        """Raise Damaged unless the snapshot matches `manifest`.  Raises TargetFailed and NoKey.
+
+        Returns whether the snapshot may contain an etcd alarm.
+        """
+        found = threading.Event()
+        with self._open_stored(manifest.name, seconds) as stored:
+            _verify(manifest, scan_for_alarms(self._plain(manifest, stored), found.set))
+        return found.is_set()
 
     def fetch(self, manifest: Manifest, path: Path, *, seconds: float) -> None:
         """Download a snapshot in plaintext.  It appears at `path` only if it matches `manifest`.
@@ -183,9 +171,9 @@ class BackupRepository:
         partial = path.with_name(f".{path.name}.partial")
         partial.unlink(missing_ok=True)  # a killed process may have left it
         try:
-            with self._open_snapshot(manifest.name, manifest.encryption, seconds) as blocks:
+            with self._open_stored(manifest.name, seconds) as stored:
                 with open(partial, "xb", opener=_open_owner_only) as stream:
-                    for block in blocks:
+                    for block in self._plain(manifest, stored):
                         digest.update(block)
                         stream.write(block)
             if digest.hexdigest() != manifest.sha256:
@@ -208,8 +196,23 @@ class BackupRepository:
         self._target.delete(name + names.SNAPSHOT_SUFFIX)
 
 
+def _hash_of(blocks: Iterator[bytes]) -> SnapshotHash:
+    result = SnapshotHash()
+    for block in blocks:
+        result.update(block)
+    return result
+
+
+def _verify(manifest: Manifest, plain: Iterator[bytes]) -> None:
+    """Raise Damaged unless a snapshot ends with etcd's integrity hash, and matches `manifest`."""
+    actual = _hash_of(plain)
+    if not actual.is_intact:
+        raise Damaged(f"{manifest.name} is damaged: its integrity hash is missing or wrong")
+    _check_size_and_hash(manifest.name, actual, manifest)
+
+
 def _check_size_and_hash(
-    name: str, actual: SizeAndHash, expected: Manifest | names.Encryption
+    name: str, actual: SnapshotHash, expected: Manifest | names.Encryption
 ) -> None:
     """Raise Damaged unless the size and the hash are as expected."""
     if (actual.size, actual.sha256) != (expected.size, expected.sha256):

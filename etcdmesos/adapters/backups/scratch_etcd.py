@@ -117,7 +117,7 @@ def _delete_abandoned(parent: Path) -> None:
 
 @contextlib.contextmanager
 def scratch_etcd(
-    snapshot: Path, *, etcd: Path, tool: Path, cancelled: threading.Event
+    snapshot: Path, etcd: Path, tool: Path, cancelled: threading.Event
 ) -> Iterator[ScratchEtcd]:
     """Restore `snapshot`, which lies in a private folder, and run etcd on it.  `tool` is etcdutl,
     before 3.5 etcdctl.  Raises NotRestorable, NotTried and Cancelled."""

@@ -17,7 +17,8 @@ SHORT_LIMITS = Limits(idle=10.0, total=30.0)
 """The timeouts for every request that does not transfer a snapshot."""
 IDLE_SECONDS = 30.0
 """The longest allowed pause in the transfer of a snapshot."""
-ANY_SIZE = 1 << 62
+FORMER_LOGS_SUFFIX = ".logs"
+"""Earlier versions kept the subfolders of `CLUSTER/` in `CLUSTER.logs/` at an S3 target."""
 _DELETE_THREADS = 8
 _READ_THREADS = 16
 _MAX_SEQUENTIAL_READS = 4

@@ -1,8 +1,8 @@
 """Uploads a snapshot, from the running etcd or from the sandbox, to an UploadTarget.
 
-It is sent by HTTP, in one stream or in parts, or written to a shared folder.  Memory use is
-constant.  This module runs in the executor, so it may use only the standard library and h2.  The
-upload's URLs and headers are secrets, and never appear in a log or an error.
+It is compressed, and sent by HTTP, in one stream or in parts, or written to a shared folder.
+Memory use is constant.  This module runs in the executor, so it may use only the standard library
+and h2.  The upload's URLs and headers are secrets, and never appear in a log or an error.
 """
 
 import base64
@@ -21,6 +21,7 @@ from typing import IO
 
 from attrs import evolve, field, frozen
 
+from etcdmesos.adapters.backups.compressed import compress
 from etcdmesos.adapters.backups.targets.refusals import (
     advice_for_status,
     error_message,
@@ -36,18 +37,12 @@ from etcdmesos.adapters.sandbox.files import SandboxError, stream_verified
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.executor.commands import SendBackup, StopBackup
 from etcdmesos.executor.events import BackupMoved, BackupSent
-from etcdmesos.protocol.orders import COPY_BYTES_PER_SECOND, Kept, Means, UploadTarget
+from etcdmesos.protocol.orders import ANY_SIZE, COPY_BYTES_PER_SECOND, Kept, Means, UploadTarget
 from etcdmesos.statemachine.file_sync import sync_if_possible
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, CommandFailed, Event
 from etcdmesos.statemachine.threads import OrderedWorker, Port
 
-MAX_BUFFERED_PART_BYTES = 5 * 1024 * 1024 * 1024
-"""The largest part that S3 accepts.
-
-Parts up to this size are buffered in the sandbox, and the next one is read during the upload.
-Buffering allows retries, and provides the MD5 that S3 requires under Object Lock.
-"""
 IN_MEMORY_BYTES = 8 * 1024 * 1024
 """Parts up to this size are buffered in memory instead of on disk."""
 RETRY_DELAYS = (1.0, 2.0, 4.0, 8.0, 16.0)
@@ -70,44 +65,49 @@ def send(
     upload_target: UploadTarget,
     limits: Limits,
     *,
+    exact: bool = True,
     raise_if_cancelled: Callable[[], None] = lambda: None,
     folder: Path | None = None,
 ) -> tuple[str, ...]:
     """Upload `blocks`, which have `size` bytes in total, and return the ETag of each part.
 
+    Without `exact`, `size` is about the most that they have, and the target must take that.
     `raise_if_cancelled` is called regularly while a buffered part is sent.  Parts are buffered in
     `folder`.  Raises UploadFailed, RequestFailed, and whatever `blocks` raises.  The upload is then
     incomplete, and is never reported to the target as complete.
     """
-    if size > upload_target.part_bytes * len(upload_target.parts):
+    if exact and size > upload_target.part_bytes * len(upload_target.parts):
         raise UploadFailed(f"the snapshot has {size} bytes, more than the target accepts")
-    source = _BlockReader(blocks)
+    source = _BlockReader(_of_exact_size(blocks, size) if exact else blocks)
+    part_bytes = upload_target.part_bytes
     if upload_target.means is Means.FILE:
-        _write_file(Path(upload_target.parts[0]), source, size, limits)
+        _write_file(Path(upload_target.parts[0]), source.take(ANY_SIZE), limits)
         return ()
+    # Some servers copy all of a file before they answer.
+    limits = evolve(limits, idle=limits.idle + min(size, part_bytes) // COPY_BYTES_PER_SECOND)
     uploader = _PartUploader(
         upload_target.headers, limits, time.monotonic() + limits.total, raise_if_cancelled
     )
-    if upload_target.part_bytes <= MAX_BUFFERED_PART_BYTES:
-        with contextlib.closing(
-            _prefetch(_buffered_parts(source, size, upload_target, folder))
-        ) as parts:
+    if upload_target.is_buffered:
+        with contextlib.closing(_prefetch(_buffered_parts(source, upload_target, folder))) as parts:
             return tuple(uploader.put_with_retries(part) for part in parts)
     # These parts are too large to buffer, so they are streamed and cannot be retried.
-    etags: list[str] = []
-    for url, length in _part_urls_and_lengths(size, upload_target):
-        etags.append(uploader.put(url, source.take(length), length))
-    source.expect_end()
-    return tuple(etags)
+    lengths = [min(part_bytes, size - start) for start in range(0, size, part_bytes)]
+    return tuple(
+        uploader.put(url, source.take(part_bytes), length if exact else None)
+        for url, length in zip(upload_target.parts, lengths, strict=False)
+    )
 
 
-def _part_urls_and_lengths(size: int, upload_target: UploadTarget) -> Iterator[tuple[str, int]]:
-    """Yield the URL and the length of each part that an upload of `size` bytes needs."""
-    for url in upload_target.parts:
-        yield url, min(size, upload_target.part_bytes)
-        size -= upload_target.part_bytes
-        if size <= 0:
-            return
+def _of_exact_size(blocks: Iterator[bytes], size: int) -> Iterator[bytes]:
+    """Yield `blocks`.  The last one follows only if they end without error, after `size` bytes."""
+    for block in blocks:
+        size -= len(block)
+        if size < 0 or (size == 0 and any(blocks)):
+            raise UploadFailed("the snapshot is longer than etcd reported")
+        yield block
+    if size:
+        raise UploadFailed("the snapshot is shorter than etcd reported")
 
 
 @frozen
@@ -121,21 +121,23 @@ class _Part:
 
 
 def _buffered_parts(
-    source: _BlockReader, size: int, upload_target: UploadTarget, folder: Path | None
+    source: _BlockReader, upload_target: UploadTarget, folder: Path | None
 ) -> Iterator[_Part]:
     """Buffer and yield each part.  The last one is yielded only if `source` ends without error."""
     directory = str(folder) if folder else None
-    for url, length in _part_urls_and_lengths(size, upload_target):
-        size -= length
+    for url in upload_target.parts:
         with contextlib.ExitStack() as close_on_error:
             file = close_on_error.enter_context(
                 tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES, dir=directory)
             )
-            md5 = _copy_with_md5(source.take(length), file)
-            if not size:
-                source.expect_end()
+            md5 = _copy_with_md5(source.take(upload_target.part_bytes), file)
+            is_last = source.has_ended()
+            if not is_last and url == upload_target.parts[-1]:
+                raise UploadFailed("the snapshot is more than the target accepts")
             close_on_error.pop_all()
-        yield _Part(url, length, file, md5)
+        yield _Part(url, file.tell(), file, md5)
+        if is_last:
+            return
 
 
 def _copy_with_md5(blocks: Iterator[bytes], file: IO[bytes]) -> str:
@@ -208,7 +210,7 @@ class _PartUploader:
         self,
         url: str,
         blocks: Iterator[bytes],
-        length: int,
+        length: int | None,
         extra_headers: Mapping[str, str] | None = None,
     ) -> str:
         """Send one part without retries, and return its ETag."""
@@ -217,9 +219,7 @@ class _PartUploader:
             "Content-Type": "application/octet-stream",
             **(extra_headers or {}),
         }
-        # Some servers copy all of a file before they answer.
-        idle = self.limits.idle + length // COPY_BYTES_PER_SECOND
-        limits = Limits(idle=idle, total=self.deadline - time.monotonic())
+        limits = evolve(self.limits, total=self.deadline - time.monotonic())
         url, tls_identity = parse_pinned_url(url)
         with request(
             "PUT",
@@ -254,8 +254,8 @@ class _PartUploader:
             time.sleep(_POLL_SECONDS)
 
 
-def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> None:
-    """Write `size` bytes to a file that appears at `path` only once it is complete and synced.
+def _write_file(path: Path, blocks: Iterator[bytes], limits: Limits) -> None:
+    """Write `blocks` to a file that appears at `path` only once it is complete and synced.
 
     The folder is not created, because the scheduler has done so.  If it is missing, this agent sees
     a different disk, which would fill up with snapshots that the scheduler never finds.
@@ -264,11 +264,10 @@ def _write_file(path: Path, source: _BlockReader, size: int, limits: Limits) -> 
     partial = path.with_name(f".{path.name}.partial")
     try:
         with partial.open("wb") as stream:
-            for block in source.take(size):
+            for block in blocks:
                 stream.write(block)
                 if time.monotonic() > deadline:
                     raise UploadFailed("the upload took too long")
-            source.expect_end()
             stream.flush()
             os.fsync(stream.fileno())
         partial.replace(path)
@@ -301,23 +300,20 @@ class _BlockReader:
     """Splits a stream of blocks into parts of the requested lengths."""
 
     def __init__(self, blocks: Iterator[bytes]) -> None:
-        self._blocks = blocks
+        self._blocks = filter(None, blocks)
         self._leftover = b""
 
     def take(self, length: int) -> Iterator[bytes]:
-        """Yield the next `length` bytes.  Raises UploadFailed if there are fewer."""
-        while length:
-            block = self._leftover or next(self._blocks, b"")
-            if not block:
-                raise UploadFailed("the snapshot is shorter than etcd reported")
-            block, self._leftover = block[:length], block[length:]
+        """Yield the next `length` bytes, or as many as remain."""
+        while length and not self.has_ended():
+            block, self._leftover = self._leftover[:length], self._leftover[length:]
             length -= len(block)
             yield block
 
-    def expect_end(self) -> None:
-        """Raise UploadFailed if data remains.  This also runs the stream's own final checks."""
-        if self._leftover or next(self._blocks, b""):
-            raise UploadFailed("the snapshot is longer than etcd reported")
+    def has_ended(self) -> bool:
+        """Return whether no data remains.  This also runs the stream's own final checks."""
+        self._leftover = self._leftover or next(self._blocks, b"")
+        return not self._leftover
 
 
 # The port
@@ -454,11 +450,13 @@ class BackupUpload(Port):
                 yield block
                 progress.add(len(block))
 
+        compresses = command.way.takes_unknown_size
         return send(
-            counted_blocks(),
+            compress(counted_blocks()) if compresses else counted_blocks(),
             size,
             command.way,
             limits,
+            exact=not compresses,
             raise_if_cancelled=raise_if_cancelled,
             folder=self._sandbox,
         )

@@ -36,6 +36,7 @@ from etcdmesos.backups.keys import (
     keys_to_write,
     matches_backup,
 )
+from etcdmesos.etcd.errors import is_compacted
 from etcdmesos.etcd.paging import Range, prefix_range_end, read_in_order
 
 RETRY_TIMEOUT_SECONDS = 60.0
@@ -73,30 +74,49 @@ class KeyClient:
 
     def read_keys(self, keys: Iterable[bytes]) -> Iterator[Entry]:
         """Yield those of `keys` that exist, in key order.  This needs no access to other keys."""
-        return read_in_order((Range(key, key + b"\0") for key in sorted(keys)), self._read_pages)
+        return self._read(Range(key, key + b"\0") for key in sorted(keys))
 
     def read_prefix(self, prefix: bytes) -> Iterator[Entry]:
         """Yield the keys that begin with `prefix`, in key order, as of this call or later."""
         # etcd's lowest possible key is a zero byte.
-        return read_in_order([Range(prefix or b"\0", prefix_range_end(prefix))], self._read_pages)
+        return self._read([Range(prefix or b"\0", prefix_range_end(prefix))])
 
-    def _read_pages(self, ranges: Sequence[Range], limit: int) -> Iterator[tuple[list[Entry], int]]:
-        """Yield the first keys of each range, and its number of keys.  A failover ends this."""
+    def _read(self, ranges: Iterable[Range]) -> Iterator[Entry]:
+        """Yield the keys of `ranges` at the revision of the first page, so that the read ends.
+
+        If that revision is compacted meanwhile, the remaining keys are read at the current one.
+        """
+        revision = 0
+
+        def read_pages(unread: Sequence[Range], limit: int) -> Iterator[tuple[list[Entry], int]]:
+            nonlocal revision
+            try:
+                for response in self._read_pages(unread, limit, revision):
+                    revision = revision or int(response["header"]["revision"])
+                    yield _parse_entries(response), int(response.get("count", 0))
+            except GatewayError as error:
+                if not is_compacted(str(error)):
+                    raise
+                revision = 0
+
+        return read_in_order(ranges, read_pages)
+
+    def _read_pages(self, ranges: Sequence[Range], limit: int, revision: int) -> Iterator[Any]:
+        """Yield the first page of each range.  A failover ends this, and so does `revision` 0."""
+        page = {"limit": limit, "revision": revision}
         requests = [
-            {"key": _base64(each.start), "range_end": _base64(each.end), "limit": limit}
-            for each in ranges
+            {"key": _base64(each.start), "range_end": _base64(each.end), **page} for each in ranges
         ]
-        is_pipelined = len(requests) > 1 or limit > 1  # never so for the first page
+        is_pipelined = revision > 0 and (len(requests) > 1 or limit > 1)
         if is_pipelined:
             # After a failure, the ordinary call below logs in again, or reports the error.
             with suppress(NotConnected, OSError, HTTPException, ValueError):
                 for response in _pipeline(self._members[self._serving], self._pool, requests[:]):
                     del requests[0]
-                    yield _parse_entries(response), int(response.get("count", 0))
+                    yield response
                 return
         # A large page may have overloaded the member, so ask for a single key.
-        response = self._call("range", {**requests[0], "limit": 1}, failed=is_pipelined)
-        yield _parse_entries(response), int(response.get("count", 0))
+        yield self._call("range", {**requests[0], "limit": 1}, failed=is_pipelined)
 
     def granted_ttls(self, leases: Iterable[int]) -> Iterator[int]:
         """Yield the seconds for which a renewal extends each lease, or 0 if it no longer exists."""

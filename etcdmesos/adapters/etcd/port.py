@@ -23,7 +23,7 @@ from etcdmesos.adapters.certificates.identity import IdentityProvider, TrialIden
 from etcdmesos.adapters.etcd.closing import allow_writes, stop_writes
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.hashing import Hasher, hash_members
-from etcdmesos.adapters.etcd.http import Deadline, GatewayError
+from etcdmesos.adapters.etcd.http import Deadline, GatewayError, Outcome
 from etcdmesos.adapters.etcd.progress import prove_progress
 from etcdmesos.adapters.etcd.response_time import response_delay
 from etcdmesos.adapters.etcd.spare_connection import SpareConnection
@@ -37,6 +37,7 @@ from etcdmesos.adapters.etcd.without_login import (
 from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.defrag import Defragmented
+from etcdmesos.etcd.defrag_memory import memory_to_defragment
 from etcdmesos.loggers import get_logger
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
@@ -387,11 +388,21 @@ class EtcdMaintenance(_MemberPort):
         if command.revision:
             long_timeout_gateway.compact(command.revision)
         # A compaction never shrinks the file, and clients may enlarge it in the meantime.
-        size_before = gateway.status().db_size
+        before, metrics = gateway.status(), b""
+        with suppress(GatewayError):
+            metrics = gateway.metrics()
+        needed = memory_to_defragment(before.db_size_in_use, metrics) / 2**20
+        if 0 < command.memory < needed:
+            raise GatewayError(
+                Outcome.REFUSED,
+                f"it was not started, because etcd would copy its large values in about "
+                f"{needed:.0f} MiB of memory, and the member has {command.memory:.0f} MiB: raise "
+                "sandbox-mem-limit and run a rollout, or delete keys",
+            )
         long_timeout_gateway.defragment()
         return Defragmented(
             member=command.member,
-            before=size_before,
+            before=before.db_size,
             after=gateway.status().db_size,
             quota=gateway.quota(),
         )

@@ -30,6 +30,8 @@ from etcdmesos.adapters.os_errors import CONNECTION_CUT, os_error_text
 from etcdmesos.errors import EtcdMesosError
 
 BLOCK_BYTES = 256 * 1024
+TIME_HEADER = "x-unix-time"
+"""The header in which our servers send their time."""
 _EARLY_RESPONSE_SECONDS = 2.0
 """How long to wait for the response of a server that closed the connection during the upload."""
 _DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -172,12 +174,16 @@ def request(
     With `pool`, connections are reused.  The server may close one at any time, so the caller must
     be able to retry.  It cannot be combined with `cancellation`.
 
-    An iterable `body` must yield `length` bytes in total.  Its exceptions propagate, and close the
-    connection.  Raises RequestFailed, or its subclass NotConnected if the request was never sent.
+    An iterable `body` must yield `length` bytes in total, and without a `length` it is sent in
+    chunks.  Its exceptions propagate, and close the connection.  Raises RequestFailed, or its
+    subclass NotConnected if the request was never sent.
     """
     if isinstance(body, bytes):
         body, length = (body,), len(body)
     length_header = {"Content-Length": str(length)} if length or method in ("PUT", "POST") else {}
+    if length is None:
+        length_header = {"Transfer-Encoding": "chunked"}
+        body = (b"%x\r\n%b\r\n" % (len(part), part) for part in chain(filter(None, body), [b""]))
     target = _parse_url(url)
     # Omit `Connection: close`, or a server that rejects the body would close without saying why.
     client = _prepare_request(method, target, {**length_header, **(headers or {})})
@@ -210,7 +216,7 @@ def request(
             deadline=deadline,
         )
         # A server that rejects a request may not have read its body.
-        sent = send_error is None and (response.status < 300 or not length)
+        sent = send_error is None and (response.status < 300 or length == 0)
         received = response.length == 0 or response.isclosed()
         reusable = sent and received and not (response.will_close or timed_socket.at_eof)
     except RequestFailed:

@@ -23,8 +23,8 @@ from etcdmesos.errors import EtcdMesosError
 IDLE_SECONDS = 60.0
 """How long an executor may send nothing.  It gives up by itself before that."""
 
-Receiver = Callable[[Iterator[bytes], int], None]
-"""A function that consumes a snapshot in its own thread, given the blocks and their total size.
+Receiver = Callable[[Iterator[bytes], int | None], None]
+"""A function that consumes a snapshot in its own thread, given the blocks and any known size.
 
 The blocks may raise UploadInterrupted.  The function must raise nothing and report its own outcome,
 because the executor learns only whether the whole body was read.
@@ -64,16 +64,15 @@ class Intake:
 
     async def _handle_upload(self, request: Request) -> Response:
         """Pass an executor's snapshot to the receiver that waits for the URL's secret key."""
-        size = request.headers.get("content-length", "")
-        if not size.isdecimal():
-            return PlainTextResponse("Content-Length is required\n", status_code=411)
+        length = request.headers.get("content-length", "")
+        size = int(length) if length.isdecimal() else None
         receive = self._claim(request)
         if receive is None:
             return PlainTextResponse("no such backup is expected\n", status_code=404)
         request.scope[LONG_REQUEST] = True
         body = _Body(request)
         threading.Thread(
-            target=body.give_to, args=(receive, int(size)), name="backup-intake", daemon=True
+            target=body.give_to, args=(receive, size), name="backup-intake", daemon=True
         ).start()
         return Response(status_code=204 if await asyncio.wrap_future(body.complete) else 400)
 
@@ -88,7 +87,7 @@ class _Body:
         """Resolves to whether the whole body has arrived."""
         self.complete.set_running_or_notify_cancel()
 
-    def give_to(self, receive: Receiver, size: int) -> None:
+    def give_to(self, receive: Receiver, size: int | None) -> None:
         """Pass the body to `receive`, and then discard whatever it has not read."""
         blocks = self._blocks()
         receive(blocks, size)

@@ -11,12 +11,14 @@ import math
 import socket
 import ssl
 import threading
+import time
 from typing import Any
 
 import uvicorn
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse
-from starlette.types import ASGIApp
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from etcdmesos.adapters.http.client import TIME_HEADER
 from etcdmesos.adapters.http.connection import ClientTimeouts, TimedConnection
 from etcdmesos.adapters.http.limited_listener import OUT_OF_RESOURCES, LimitedListener, Refuses
 from etcdmesos.adapters.http.listen_socket import listen
@@ -78,6 +80,17 @@ class HttpServer:
         """The bound port, or the requested one before `start()`."""
         return self._port
 
+    async def _with_time(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Run the application, and tell the client this machine's time.  `Date` is too coarse."""
+
+        async def send_with_time(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                header = TIME_HEADER.encode(), b"%.3f" % time.time()  # noqa: TID251
+                message["headers"] = [*message.get("headers", ()), header]
+            await send(message)
+
+        await self._app(scope, receive, send_with_time)
+
     def start(self) -> None:
         """Start the server, and wait until it accepts requests.
 
@@ -88,7 +101,8 @@ class HttpServer:
         )
         self._port = self._listener.getsockname()[1]
         config = uvicorn.Config(
-            self._app,
+            self._with_time,
+            interface="asgi3",
             http=self._new_protocol,  # type: ignore[arg-type]  # uvicorn only calls the "class"
             loop="asyncio",
             ws="none",

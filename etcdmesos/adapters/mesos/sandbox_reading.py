@@ -4,6 +4,7 @@ Each agent's address is looked up at the master.
 """
 
 import json
+import math
 import re
 from collections.abc import Callable, Generator
 from typing import Any
@@ -33,7 +34,7 @@ REQUEST_TIMEOUT = 5.0
 """Seconds allowed for each request to the master or an agent."""
 
 
-DOWNLOAD_LIMITS = Limits(idle=30.0, total=3600.0)
+DOWNLOAD_LIMITS = Limits(idle=30.0, total=math.inf)
 
 
 CHUNK_BYTES = 16 * 1024

@@ -83,8 +83,7 @@ class MasterStateReader(Port):
     def _carry_out(self, command: Command) -> Event:
         """Read what the command asks for, and return it as an event."""
         if isinstance(command, ReadMaintenance):
-            machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
-            return MaintenanceRead(machines=machines, wall_clock=wall_clock_offset())
+            return self._read_maintenance()
         if isinstance(command, ReadAgents):
             return self._read_listed_agents(command)
         assert isinstance(command, ReadMasterState)
@@ -92,6 +91,15 @@ class MasterStateReader(Port):
         return MasterStateRead(
             state=state, subscription=command.subscription, agents_only=command.agents_only
         )
+
+    def _read_maintenance(self) -> MaintenanceRead:
+        """Read the maintenance schedule, and compare the response's date with the clock."""
+        began = time.monotonic()
+        machines = self._reader.read(SCHEDULE_PATHS, ScheduleParser())
+        offset, date, lead = wall_clock_offset(), self._reader.master_time(), 0.0
+        if date:  # it has whole seconds, and was set at some time during the request
+            lead = max(0.0, offset + began - date - 1) + min(0.0, offset + time.monotonic() - date)
+        return MaintenanceRead(machines=machines, wall_clock=offset, clock_lead=lead)
 
     def _read_listed_agents(self, command: ReadAgents) -> AgentsRead:
         listed: list[ListedAgent] = []

@@ -26,31 +26,28 @@ from etcdmesos.cluster.state.events import BackupChecked, BackupDamaged
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import MIN_TRANSFER_BYTES_PER_SECOND
 
-Tester = Callable[[Manifest, float], bool]
-"""Tests a backup by restoring it, with a timeout for the download.  Returns False if skipped."""
-Builder = Callable[[Plan, float], Rebuilt]
-"""Builds the snapshot for a point in time, like `rebuild`, and keeps it."""
+Builder = Callable[[Plan, float], Rebuilt | None]
+"""Builds a plan's snapshot, like `rebuild`, and keeps it.  It may skip an unchanged backup."""
 
 
 def check_restore_source(
     command: CheckBackup,
     repository: BackupRepository,
-    try_restore: Tester | None = None,
     build: Builder | None = None,
     recent: Segment | None = None,
 ) -> BackupChecked | BackupDamaged:
     """Find and verify the command's backup, and report its restore point or why it is unusable.
 
-    `try_restore` tests a backup in a scratch etcd.  `build` replays the change log onto a snapshot;
-    without it, the log is not used.  `recent` is the log's part in memory.  Raises TargetFailed and
-    NoKey if a retry may succeed.
+    `build` fetches the snapshot, and replays the change log onto it.  Without it, the log is not
+    used.  `recent` is the log's part in memory.  Raises TargetFailed and NoKey if a retry may
+    succeed.
     """
     source = command.source
     folder_prefix = f"{source.folder}/" if source.folder else ""
     try:
         catalogue = repository.catalogue(command.expected)  # fails if this known backup is missing
         view = RepositoryView(catalogue, repository.log, recent, command.suspect_logs)
-        point = _verified_point(command, repository, view, try_restore, build)
+        point = _verified_point(command, repository, view, build)
     except DamagedBackup as error:
         damaged_name = folder_prefix + error.name
         reason = error.reason
@@ -73,7 +70,6 @@ def _verified_point(
     command: CheckBackup,
     repository: BackupRepository,
     view: RepositoryView,
-    try_restore: Tester | None,
     build: Builder | None,
 ) -> RestorePoint:
     """Plan the restore, read all the data that it needs, and return its restore point.
@@ -87,19 +83,16 @@ def _verified_point(
     plan = plan_restore(view, request)
     backup = plan.base
     seconds = command.seconds + backup.size / MIN_TRANSFER_BYTES_PER_SECOND
-    uses_log = plan.revision != 0
     try:
-        if uses_log and build is not None:
-            return point_of_rebuilt(plan, build(plan, seconds))
-        # If no trial restore has run, verify at least the size and the hash.
-        if try_restore is None or not try_restore(backup, seconds):
-            repository.check(backup, seconds=seconds)
+        if build is not None and (rebuilt := build(plan, seconds)):
+            return point_of_rebuilt(plan, rebuilt) if plan.revision else point_of(backup)
+        may_have_alarms = repository.check(backup, seconds=seconds)
     except NotThere as error:  # an index may still list a deleted file
         raise DamagedBackup(backup.name, BROKEN_BACKUP_REASON) from error
     except (Damaged, NotRestorable) as error:
         raise DamagedBackup(backup.name, str(error).removeprefix(f"{backup.name} ")) from error
     # `without_alarms` requests that the snapshot's alarms be removed before the restore.
-    return evolve(point_of(backup), without_alarms=backup.name in repository.backups_with_alarms)
+    return evolve(point_of(backup), without_alarms=may_have_alarms)
 
 
 def point_of_rebuilt(plan: Plan, rebuilt: Rebuilt) -> RestorePoint:

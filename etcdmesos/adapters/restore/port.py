@@ -3,6 +3,8 @@
 They run one after the other on their own thread, and each has a timeout.
 """
 
+import contextlib
+
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.http.artifacts import Relay
 from etcdmesos.adapters.http.pinned import pin_certificate
@@ -12,7 +14,7 @@ from etcdmesos.cluster.state.events import SnapshotPublished
 from etcdmesos.errors import EtcdMesosError
 from etcdmesos.statemachine.ports import Post
 from etcdmesos.statemachine.step import Command, CommandDone, Event
-from etcdmesos.statemachine.threads import OrderedWorker, Port
+from etcdmesos.statemachine.threads import OrderedWorker, Port, WorkerClosed
 
 CLOSE_SECONDS = 3.0
 
@@ -62,6 +64,8 @@ class RestorePort(Port):
         """
         if isinstance(command, UnpublishSnapshot):
             self._relay.revoke()
+            with contextlib.suppress(WorkerClosed):
+                self._worker.do(self._snapshots.close)  # frees the scratch space
             self._post(CommandDone(command=command))
         else:
             super().submit(command)

@@ -5,29 +5,28 @@ this process exits.
 """
 
 import contextlib
-import json
 import os
-import subprocess
 import tempfile
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO
 
 from attrs import evolve, frozen
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.decrypted_file import in_plaintext
+from etcdmesos.adapters.backups.compressed import Undecodable
 from etcdmesos.adapters.backups.drill import Tools as Tools
 from etcdmesos.adapters.backups.rebuild import NotInSnapshot, rewind_snapshot
 from etcdmesos.adapters.backups.repository import BackupRepository
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.adapters.backups.unpacking import in_plaintext
 from etcdmesos.adapters.etcd_files.bbolt_reader import Reader
+from etcdmesos.adapters.etcd_files.rewrite import read_snapshot_facts
 from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.etcd_files.stored_alarms import read_alarms
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.os_errors import exists
-from etcdmesos.adapters.processes.child_process import child_environment, with_bundled_loader
 from etcdmesos.adapters.processes.reseed_programs import ProgramRunner
 from etcdmesos.adapters.sandbox.data_copy import snapshot_of_copy
 from etcdmesos.backups.manifest import SNAPSHOT_SUFFIX, Manifest, is_backup_name
@@ -43,10 +42,8 @@ from etcdmesos.backups.source import (
 )
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.errors import EtcdMesosError
-from etcdmesos.etcd.errors import tool_error
+from etcdmesos.etcd.bbolt import NotReadable
 
-STATUS_SECONDS = 120.0
-"""The timeout for `etcdutl snapshot status`."""
 MEMBER_NAME = "saved"
 _WAL_DIR = Path("member") / "wal"
 
@@ -67,10 +64,15 @@ class Snapshot:
 
     @contextlib.contextmanager
     def read(self) -> Iterator[Iterator[bytes]]:
-        yield _blocks(self.content.fileno())
+        # The snapshot may be closed during a download.
+        with open(os.dup(self.content.fileno()), "rb") as duplicate:
+            yield _blocks(duplicate.fileno())
 
     def has_alarms(self) -> bool:
-        return bool(read_alarms(Reader(self.content.fileno())))
+        """Return whether etcd's alarms are in it.  etcd judges a file that we cannot read."""
+        with contextlib.suppress(NotReadable):
+            return bool(read_alarms(Reader(self.content.fileno())))
+        return False
 
 
 def backup_at(path: Path, wall_clock: Callable[[], float], request: Request) -> Manifest | None:
@@ -106,42 +108,42 @@ def open_local_snapshot(
     path: Path,
     *,
     etcd: Path,
-    tool: Path,
     cancelled: threading.Event,
     keys: age.PrivateKeys = age.NO_KEYS,
-    recipients: Sequence[str] = (),
+    backup: Manifest | None = None,
+    work_dir: str = "",
 ) -> Snapshot:
     """Open the snapshot file at `path`, or take a snapshot of the data directory there.
 
-    `tool` is etcdutl, or etcdctl before etcd 3.5.  `recipients` are the public keys in an encrypted
-    backup's manifest.  Raises UnusableSource, or another EtcdMesosError or OSError if a retry may
-    succeed.
+    `backup` is the file's manifest, and `work_dir` takes the copies.  Raises UnusableSource, or
+    another EtcdMesosError or OSError if a retry may succeed.
     """
     if exists(path) and path.is_dir():
-        return _snapshot_from_data_dir(path, etcd, cancelled)
+        return _snapshot_from_data_dir(path, etcd, cancelled, work_dir)
     if not path.is_file():
         raise UnusableSource("is neither a snapshot nor a data directory on this scheduler's host")
     try:
-        with in_plaintext(path, keys, recipients=recipients) as plain:
-            return Snapshot(point=_verified_point(path, plain, tool), content=plain.open("rb"))
-    except age.DecryptionFailed as error:
+        with in_plaintext(path, keys, backup=backup, work_dir=work_dir) as plain:
+            return Snapshot(point=_verified_point(path, plain), content=plain.open("rb"))
+    except Undecodable as error:
         raise UnusableSource(str(error)) from None
+    except NotReadable as error:
+        raise UnusableSource(f"is not a snapshot: {error}") from None
 
 
-def _verified_point(path: Path, plain: Path, tool: Path) -> RestorePoint:
-    """Verify and describe the snapshot `path`, whose unencrypted content is in `plain`."""
+def _verified_point(path: Path, plain: Path) -> RestorePoint:
+    """Verify and describe the snapshot `path`, whose plain content is in `plain`."""
     snapshot_hash = SnapshotHash()
     with plain.open("rb") as content:
         for block in _blocks(content.fileno()):
             snapshot_hash.update(block)
-    # This comes first, because `tool` crashes on a truncated file.
     if not snapshot_hash.is_intact:
         raise UnusableSource(
             "is truncated, damaged or not a snapshot: its integrity hash is missing or wrong"
         )
     return RestorePoint(
         name=str(path),
-        revision=_snapshot_revision(tool, plain),
+        revision=read_snapshot_facts(plain).revision,
         taken_at=path.stat().st_mtime,
         size=snapshot_hash.size,
         sha256=snapshot_hash.sha256,
@@ -149,12 +151,14 @@ def _verified_point(path: Path, plain: Path, tool: Path) -> RestorePoint:
     )
 
 
-def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) -> Snapshot:
+def _snapshot_from_data_dir(
+    path: Path, etcd: Path, cancelled: threading.Event, work_dir: str
+) -> Snapshot:
     """Take a snapshot of a temporary copy of the data directory `path`."""
     if not (exists(path / _WAL_DIR) and (path / _WAL_DIR).is_dir()):
         raise UnusableSource(f"is not a data directory: it has no {_WAL_DIR}")
     taken_at = max(wal_file.stat().st_mtime for wal_file in (path / _WAL_DIR).iterdir())
-    with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-") as folder:
+    with tempfile.TemporaryDirectory(prefix="etcd-mesos-restore-", dir=work_dir or None) as folder:
         programs = ProgramRunner(Path(folder), cancelled)
         try:
             file = Path(folder) / "snapshot.db"
@@ -172,25 +176,6 @@ def _snapshot_from_data_dir(path: Path, etcd: Path, cancelled: threading.Event) 
         path=str(path),
     )
     return Snapshot(point=point, content=content)
-
-
-def _snapshot_revision(tool: Path, path: Path) -> int:
-    """Return a snapshot's newest revision, according to `snapshot status`."""
-    try:
-        result = subprocess.run(
-            with_bundled_loader([str(tool), "snapshot", "status", str(path), "--write-out=json"]),
-            env={**child_environment(os.environ), "ETCDCTL_API": "3"},
-            capture_output=True,
-            text=True,
-            timeout=STATUS_SECONDS,
-            check=False,
-        )
-        return int(json.loads(result.stdout)["revision"])
-    except ValueError, KeyError, TypeError:
-        error = tool_error(result.stderr) or "it printed nothing"
-        raise UnusableSource(f"is not a snapshot, according to {tool.name}: {error}") from None
-    except subprocess.TimeoutExpired:
-        raise UnusableSource(f"could not be checked within {STATUS_SECONDS:g} s") from None
 
 
 def _blocks(descriptor: int) -> Iterator[bytes]:

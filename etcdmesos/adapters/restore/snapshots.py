@@ -13,12 +13,13 @@ from attrs import evolve
 
 from etcdmesos.adapters.backups import age
 from etcdmesos.adapters.backups.catalogue import CatalogueCache
-from etcdmesos.adapters.backups.drill import Tools, trial_restore, try_snapshot
+from etcdmesos.adapters.backups.drill import Tools, try_in_place, try_snapshot
 from etcdmesos.adapters.backups.rebuild import Rebuilt, rebuild, strip_snapshot
 from etcdmesos.adapters.backups.repository import BackupRepository, file_url_path
 from etcdmesos.adapters.backups.scratch_etcd import private_folder
 from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
+from etcdmesos.adapters.backups.unpacking import unpack
 from etcdmesos.adapters.http.artifacts import SnapshotOpener
 from etcdmesos.adapters.restore.checking import check_restore_source, point_of_rebuilt
 from etcdmesos.adapters.restore.saved import (
@@ -115,17 +116,15 @@ class Snapshots:
     ) -> tuple[RestorePoint, SnapshotOpener]:
         """Return the restore point, and a function that opens its snapshot.
 
-        An unmodified backup is streamed from its target.  Any other snapshot comes from the cache,
-        or is built again, as after a failover; its size and hash may then change.  `seconds` limits
-        each download.  A snapshot that is built is compacted if it exceeds `max_bytes`.
+        The snapshot comes from the cache.  If it is not there, as after a failover, an unmodified
+        backup is streamed from its target.  Any other is built again, and its size and hash may
+        change.  `seconds` limits each download.  A built one is compacted above `max_bytes`.
         """
-        is_local_file = bool(point.path)
-        # The change log may move a backup to another moment, and alarms or leases may be stripped.
-        is_modified = point.moment is not None or _needs_stripping(point)
-        if not is_local_file and not is_modified:
-            return point, partial(self._read, Source(name=point.name), seconds)
         snapshot = self._cached
         if snapshot is None or _content_key(snapshot.point) != _content_key(point):
+            # The change log may move a backup to another moment, or parts of it may be stripped.
+            if not (point.path or point.moment or _needs_stripping(point)):
+                return point, partial(self._read, point, seconds)
             snapshot = self._recreate(point, seconds, max_bytes)
         # Keep the caller's `closed` (the cluster had no later writes): it is a fact about the
         # cluster, which the cached snapshot's point may lack.
@@ -159,13 +158,14 @@ class Snapshots:
         return snapshot
 
     @contextlib.contextmanager
-    def _read(self, source: Source, seconds: float) -> Iterator[Iterator[bytes]]:
-        """Stream the snapshot of the backup `source` from its target, decrypted if necessary."""
+    def _read(self, point: RestorePoint, seconds: float) -> Iterator[Iterator[bytes]]:
+        """Stream the snapshot of the backup `point` from its target, in plaintext."""
+        source = Source(name=point.name)
         # Open a new target for each download, because a target serves one thread at a time.
         target = self._open_target(source.folder)
         name = source.without_folder.name
         with target.read(name + SNAPSHOT_SUFFIX, seconds=seconds) as blocks:
-            yield age.decrypt_if_encrypted(blocks, self._keys, name)
+            yield unpack(blocks, self._keys, name, point.size)
 
     # Backups at a target
 
@@ -193,9 +193,8 @@ class Snapshots:
     ) -> BackupChecked | BackupDamaged:
         """Drop the cached snapshot, then find and verify the command's backup in `repository`."""
         self._replace_cached(None)
-        try_restore = partial(self._try_backup, command, repository)
         build = partial(self._build, command, repository)
-        return check_restore_source(command, repository, try_restore, build, self._recent())
+        return check_restore_source(command, repository, build, self._recent())
 
     def _update_cached_point(self, result: BackupChecked | BackupDamaged) -> None:
         """Label the cached snapshot with the restore point that the controller will ask for."""
@@ -208,51 +207,40 @@ class Snapshots:
         repository: BackupRepository,
         plan: Plan,
         seconds: float,
-    ) -> Rebuilt:
-        """Build and cache the snapshot for `plan`, and test it if the command asks for that."""
+    ) -> Rebuilt | None:
+        """Build and cache the snapshot for `plan`, and test it if the command asks for that.
+
+        Return None if there is no space for it, and the backup can be streamed from its target.
+        """
         base = plan.base
-        with private_folder(self._tools.folder, base.size) as folder:
-            path = folder / "snapshot.db"
-            rebuilt = rebuild(repository, plan, path, seconds=seconds, max_bytes=command.room)
-            # The open file stays readable after its folder is deleted.
-            snapshot = Snapshot(point=point_of_rebuilt(plan, rebuilt), content=path.open("rb"))
-        self._replace_cached(snapshot)
         # The trial rejects data whose hash is not the one that the members reported.  Skip that
         # test if the operator has named a backup or an `exact` moment, and so wants that very data.
         expected = base.data_hash if command.source.is_latest and not plan.exact else None
-        trial = partial(
-            try_snapshot, snapshot.content, rebuilt.size, self._tools, self._cancelled, expected
-        )
-        self._run_trial(command, base.etcd_version, trial)
-        return rebuilt
-
-    def _try_backup(
-        self, command: CheckBackup, repository: BackupRepository, manifest: Manifest, seconds: float
-    ) -> bool:
-        """Test a backup in a scratch etcd if the command asks for it.  Return whether that ran."""
-        if not command.source.is_latest:
-            # An operator who names a backup may want it although its data differs.
-            manifest = evolve(manifest, data_hash=None)
-        trial = partial(
-            trial_restore,
-            repository,
-            manifest,
-            self._tools,
-            self._cancelled,
-            seconds,
-            with_log=False,
-        )
-        return self._run_trial(command, manifest.etcd_version, trial)
+        try:
+            with private_folder(self._tools.folder, base.size) as folder:
+                path = folder / "snapshot.db"
+                rebuilt = rebuild(repository, plan, path, seconds=seconds, max_bytes=command.room)
+                trial = partial(try_in_place, path, self._tools, self._cancelled, expected)
+                self._run_trial(command, base.etcd_version, trial)
+                # The open file stays readable after its folder is deleted.
+                point = point_of_rebuilt(plan, rebuilt)
+                self._replace_cached(Snapshot(point=point, content=path.open("rb")))
+                return rebuilt
+        except NotTried as error:
+            if plan.revision or command.trial is Trial.REQUIRED:
+                raise
+            log.warning("streaming the backup without testing it", extra={"reason": str(error)})
+            return None
 
     def _run_trial(
         self, command: CheckBackup, etcd_version: str, trial: Callable[[], object]
-    ) -> bool:
-        """Run the trial restore if it is wanted and possible, and return whether it ran.
+    ) -> None:
+        """Run the trial restore if it is wanted and possible.
 
         A backup of a newer etcd is skipped here, because the controller rejects it with a reason.
         """
         if command.trial is Trial.NONE or self._tools.is_too_old_for(etcd_version):
-            return False
+            return
         try:
             trial()
         except NotTried as error:
@@ -261,8 +249,6 @@ class Snapshots:
             log.warning(
                 "restoring the backup without testing it first", extra={"reason": str(error)}
             )
-            return False
-        return True
 
     def _open_target(self, folder: str) -> Target:
         """Open the backup folder at the URL `folder`, or this cluster's own if that is ""."""
@@ -338,8 +324,6 @@ class Snapshots:
         ]
         if not backups:
             return None
-        if not source.at and not repository.log.folders():
-            return None  # no point in time was requested, and there is no log to apply
         result = self._check_in_repository(repository, command)
         # The result has a name within the folder.  Replace it with the path of the local file.
         if isinstance(result, BackupDamaged):
@@ -354,15 +338,13 @@ class Snapshots:
         self, file: Path, backup: Manifest | None, at: Moment | None = None
     ) -> Snapshot:
         """Open and cache a local snapshot or data directory, rewound to `at` if that is set."""
-        if self._tools.restorer is None:
-            raise UnusableSource("cannot be checked without etcdutl (before etcd 3.5: etcdctl)")
         opened = open_local_snapshot(
             file,
             etcd=self._tools.etcd,
-            tool=self._tools.restorer,
             cancelled=self._cancelled,
             keys=self._keys,
-            recipients=backup.public_keys if backup else (),
+            backup=backup,
+            work_dir=str(self._tools.folder or ""),
         )
         if backup is not None:
             point = evolve(opened.point, etcd_version=backup.etcd_version)

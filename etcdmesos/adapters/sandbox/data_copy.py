@@ -77,7 +77,7 @@ def save_snapshot(
         LiveSnapshot,
         client_url,
         idle_seconds=SNAPSHOT_IDLE_TIMEOUT,
-        seconds=SNAPSHOT_TIMEOUT,
+        seconds=SNAPSHOT_TIMEOUT + status.db_size / COPY_BYTES_PER_SECOND,
         user_token=user_token,
         tls_identity=tls_identity,
     )

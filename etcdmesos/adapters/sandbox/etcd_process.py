@@ -6,6 +6,7 @@ The executor's controller makes the decisions, and `child_process` manages the p
 import errno
 import os
 import re
+import shutil
 import subprocess
 import time
 from collections.abc import Callable, Sequence
@@ -134,6 +135,7 @@ class EtcdProcess(Port):
             listens_on = prepare(command, self._sandbox)
         except NoSuchData as error:
             return DataMissing(reason=str(error))
+        shutil.rmtree(self._sandbox / c.PREPARED_FOLDER, ignore_errors=True)  # an earlier task's
         return EtcdPrepared(
             version=self._version,
             memory=enforced_memory(),

@@ -24,6 +24,7 @@ from etcdmesos.protocol.orders import (
     MeasureCopy,
     NewCertificate,
     Order,
+    PrepareSeed,
     Release,
     ReseedOrder,
     Seed,
@@ -46,6 +47,7 @@ HARMLESS_COMMANDS = (
     DescribeCertificates,
     DescribeCopy,
     NewCertificate,
+    PrepareSeed,
 )
 """These commands neither stop a member nor change its data."""
 

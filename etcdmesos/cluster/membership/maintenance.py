@@ -47,6 +47,7 @@ def handle_maintenance_read(context: Context) -> Context:
     event = event_of(context, MaintenanceRead)
     view = context.model.maintenance
     view = evolve(view, schedule=event.machines, schedule_read_at=context.now)
+    view = evolve(view, clock_lead=event.clock_lead)
     return _follow_clock_jump(context.update(maintenance=view), event.wall_clock)
 
 

@@ -254,3 +254,8 @@ def compaction_options(retention: str) -> tuple[str, ...]:
     if retention in ("", "0"):  # both mean that history is kept for ever
         return ()
     return "--auto-compaction-mode=periodic", f"--auto-compaction-retention={retention}"
+
+
+def memory_of(member: Member) -> float:
+    """Return the MiB of memory that the member's task was launched with, or 0 if it is unknown."""
+    return float(member.launch_config.get(RAISED_MEMORY_KEY) or member.launch_config.get("mem", 0))

@@ -89,7 +89,8 @@ def _candidate(member: Member, report: Report, learner: bool, reseed: Reseed) ->
     snapshot, backup = report.snapshot, reseed.backup_to_fetch
     if backup is not None:
         # The backup replaces the data, so ignore the raft log, and prefer a member that has it.
-        fetched = snapshot if snapshot is not None and snapshot.sha256 == backup.sha256 else None
+        prepared = report.preparation.snapshot if report.preparation else None
+        fetched = next((s for s in (prepared, snapshot) if s and s.sha256 == backup.sha256), None)
         return Candidate(
             member=member, log_position=LogPosition(), snapshot=fetched, learner=learner
         )

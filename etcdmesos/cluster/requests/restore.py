@@ -26,11 +26,13 @@ from etcdmesos.cluster.queries.health import assess
 from etcdmesos.cluster.queries.launch_blockers import restore_blocker
 from etcdmesos.cluster.queries.launch_config import program_versions
 from etcdmesos.cluster.queries.own_data import only_doubtful_data_is_left
+from etcdmesos.cluster.queries.quorum import voters
 from etcdmesos.cluster.queries.revisions import (
     highest_revision,
     newest_visible_revision,
     revision_of,
 )
+from etcdmesos.cluster.queries.stalls import bytes_in_use
 from etcdmesos.cluster.reason import Reason, refusal
 from etcdmesos.cluster.replies import (
     phase_blocker,
@@ -46,6 +48,7 @@ from etcdmesos.cluster.requests.order import (
     failed,
     succeeded,
 )
+from etcdmesos.cluster.reseed.last_writes import is_log_trusted
 from etcdmesos.cluster.restore import rollback
 from etcdmesos.cluster.restore.permission import (
     known_backup,
@@ -78,11 +81,14 @@ _LOCK_WARNING = (
     "warning: a lock can have two holders at the same time, because its holder may not notice the "
     "loss for up to one TTL of its lease; to avoid that, stop the applications that use locks first"
 )
+_OUTAGE_SECONDS = 5.0
+_LOADED_BYTES_PER_SECOND = 300 * 1024 * 1024
+"""How fast etcd starts on a database with values of a few kB."""
 _ROLLBACK_STEPS = (
-    "1. the backup is checked",
+    "1. the backup is checked, and one member restores it into a spare folder",
     "2. an undo backup is taken: the result shows the command that undoes this",
     "3. all members are stopped, and keep their data; clients cannot connect until step 5",
-    "4. one of them restores the backup as a new cluster, with raised revisions",
+    "4. that member starts a new cluster on the backup, with raised revisions",
     "5. once it serves, the other members are replaced with new ones",
     "if the backup cannot be restored, all members restart with their data",
 )
@@ -257,7 +263,7 @@ def dry_run_of_restore(
         steps.append(warning)
     lines = _describe_source(model, source, backup, is_rollback=is_rollback)
     if is_rollback and not blocker:
-        lines.append(_describe_discarded(model, at))
+        lines += [_describe_discarded(model, at), _describe_outage(model, backup)]
     result: dict[str, Any] = {"refused": "", "lines": [*lines, *steps]}
     if blocker:
         result = refused_dry_run(blocker, *lines)
@@ -274,6 +280,17 @@ def _describe_discarded(model: Model, at: Moment | None) -> str:
         f"revision {highest_revision(model)}; to put back only some keys, use etcd-mesos-ctl "
         "restore -key or -prefix"
     )
+
+
+def _describe_outage(model: Model, backup: Manifest | None) -> str:
+    """Estimate how long a restore over the running cluster stops it."""
+    present = bytes_in_use(model)
+    seconds = _OUTAGE_SECONDS + (backup.size if backup else present) / _LOADED_BYTES_PER_SECOND
+    text = "the outage is estimated at {:.0f} s"
+    if is_log_trusted(model) and len(voters(model.record)) > 1:
+        return text.format(seconds)
+    why = "plus an upload of the cluster's data if the change log lacks the last writes"
+    return f"{text.format(seconds + 2 * present / _LOADED_BYTES_PER_SECOND)}, {why}"
 
 
 def _expected_backup(model: Model, source: Source, *, is_rollback: bool) -> Manifest | None:

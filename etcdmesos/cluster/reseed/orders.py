@@ -13,6 +13,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
     reports_state,
     seed_started,
 )
+from etcdmesos.cluster.reseed.last_writes import keeps_running
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
 from etcdmesos.cluster.safety import change_log, gate
 from etcdmesos.cluster.state.model import Context, Model, SentCommand
@@ -103,7 +104,7 @@ def _command_for(model: Model, member: Member, now: float) -> Order | None:
                 model, member, reseed.seed_snapshot.sha256, reseed.seed_snapshot.bump, now
             )
     # Every other member must stop its etcd and keep its data.
-    if reports_state(model, member, *ETCD_STOPPED_STATES):
+    if reports_state(model, member, *ETCD_STOPPED_STATES) or keeps_running(model, member, now):
         return None
     return gate.hold_command(model, member, now)
 

@@ -35,7 +35,7 @@ from etcdmesos.cluster.queries.recovery_attempt import (
 from etcdmesos.cluster.queries.seed_candidates import ranked_candidates
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
-from etcdmesos.cluster.reseed import undo
+from etcdmesos.cluster.reseed import last_writes, undo
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
 from etcdmesos.cluster.reseed.former_members import recall_former_members
 from etcdmesos.cluster.reseed.newer import (
@@ -78,7 +78,7 @@ def plan_reseed(context: Context) -> Context:
     reseed = context.model.record.reseed
     if reseed is None:
         return context
-    context = _kill_unconfirmed_members(context, reseed)
+    context = last_writes.await_final_revision(_kill_unconfirmed_members(context, reseed))
     outcome = _next_decision(context, reseed)
     if isinstance(outcome, Decision):
         return decide(RESEED, context, outcome).wake_by(context.now + NEXT_STEP_DELAY).check_again()
@@ -306,7 +306,7 @@ def decide_after_stop(model: Model, reseed: Reseed, now: float) -> Decision | Wa
     proven = not stop_verdict.unproven  # whether it is certain that the old cluster cannot serve
     if reseed.undo_pending:
         # A restore over a running cluster first backs up the data that it will replace.
-        return undo.choose_undo_source(model, reseed, proven=proven)
+        return undo.choose_undo_source(model, reseed, now, proven=proven)
     return _choose_best_survivor(model, reseed, now, proven=proven)
 
 

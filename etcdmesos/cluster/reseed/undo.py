@@ -1,7 +1,7 @@
 """Completes the undo of a rollback from the stopped members.
 
-Clients keep writing after the undo backup, and the change log may be off or may lag.  So before any
-member fetches the backup to restore, the member with the most up-to-date log takes a snapshot of a
+Clients keep writing after the undo backup.  Normally the change log has those writes, which
+`last_writes.py` proves.  Otherwise the member with the most up-to-date log takes a snapshot of a
 copy of its data.  Unless the target already has all of its revisions, that snapshot is uploaded and
 becomes the undo backup.
 
@@ -19,16 +19,24 @@ from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.quorum import has_quorum, possible_voter_sets, quorum_impossible
 from etcdmesos.cluster.queries.recovery_attempt import command_failure, recovery_report
 from etcdmesos.cluster.queries.seed_candidates import Candidate, candidate_of, ranked_candidates
+from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed import decisions as d
+from etcdmesos.cluster.reseed.last_writes import is_log_trusted, may_be_stored
 from etcdmesos.cluster.reseed.timeouts import copy_timeout
+from etcdmesos.cluster.safety.acts import Wait
 from etcdmesos.cluster.state.model import Context, Model
 from etcdmesos.cluster.state.record import Member
 from etcdmesos.cluster.state.reseed import Reseed
 from etcdmesos.cluster.steps.decisions import Decision, NotYet
 from etcdmesos.protocol.orders import MeasureCopy, SavedSnapshot
 
+LOG_WAIT_SECONDS = 30.0
+"""How long a stopped cluster waits for its last writes to be stored in the change log."""
 
-def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decision:
+
+def choose_undo_source(
+    model: Model, reseed: Reseed, now: float, *, proven: bool
+) -> Decision | Wait:
     """Choose the stopped member to back up, so that a restore over its cluster can be undone.
 
     The earlier undo backup may lack the writes made just before etcd was stopped.
@@ -42,6 +50,12 @@ def choose_undo_source(model: Model, reseed: Reseed, *, proven: bool) -> Decisio
         failures = "; ".join(f"{name} {why}" for name, why in reseed.failures.items())
         cause = failures or "too few members are left"
         return d.Abandoned(why=f"the undo backup could not be completed ({cause})")
+    if final_revision := model.reseed_view.final_revision:
+        if _log_reaches(model, reseed, final_revision):
+            return d.UndoSaved(backup=reseed.undo_backup)
+        until = model.reseed_view.since + LOG_WAIT_SECONDS
+        if now < until and may_be_stored(model, final_revision):
+            return Wait(Reason(Code.BACKING_UP_FIRST), until)
     for candidate in stopped_members:
         if _has_usable_data(candidate.member, reseed):
             return d.CopyNeeded(member=candidate.member.name, proven=proven)
@@ -154,18 +168,18 @@ def _backup_containing(model: Model, reseed: Reseed, snapshot: SavedSnapshot) ->
     A rollback needs such an "undo backup" so that it can be reversed.  The one taken before the
     members stopped will do if its change log reaches the snapshot's revision (`-at=end`).
     """
-    backups = copies.backup_index(model).by_name
-    undo_backup = backups.get(reseed.undo_backup)  # taken before the members stopped
-    # Without a change log, equal revisions prove too little: a change of users has no revision.
-    log_trusted = model.settings.change_log_interval and not model.record.suspect_logs
-    if (
-        undo_backup
-        and log_trusted
-        and last_reachable_revision(copies.stored_log_ranges(model), undo_backup.revision)
-        >= snapshot.revision
-    ):
-        return undo_backup.name
+    if _log_reaches(model, reseed, snapshot.revision):
+        return reseed.undo_backup
     return model.reseed_view.uploaded_undo  # "" until an upload of `snapshot` is verified
+
+
+def _log_reaches(model: Model, reseed: Reseed, revision: int) -> bool:
+    """Return whether the backup from before the members stopped, with its log, has `revision`."""
+    backup = copies.backup_index(model).by_name.get(reseed.undo_backup)
+    # Without a change log, equal revisions prove too little: a change of users has no revision.
+    if backup is None or not is_log_trusted(model):
+        return False
+    return last_reachable_revision(copies.stored_log_ranges(model), backup.revision) >= revision
 
 
 def _overlaps_every_quorum(model: Model, held: Iterable[Candidate]) -> bool:

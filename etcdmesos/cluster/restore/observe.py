@@ -88,6 +88,8 @@ def handle_snapshot_published(context: Context) -> Context:
     context = context.update(restore_view=view)
     if point == event.point:
         return context
+    if request := context.model.pending_rollback():
+        return context.update(rollback=evolve(request, point=event.point))
     if context.model.record.reseed is not None:
         return context.update_reseed(restore_point=event.point)
     return context.update_restore(point=event.point)
@@ -98,7 +100,8 @@ def _point_to_fetch(context: Context) -> RestorePoint | None:
     reseed = context.model.record.reseed
     restore = _restore_in_stage(context, RestoreStage.FETCHING)
     if reseed is None:
-        return restore.point if restore is not None else None
+        wanted = restore or context.model.pending_rollback()
+        return wanted.point if wanted is not None else None
     is_fetching = context.model.may_change_record and reseed.stage is ReseedStage.COPYING
     return reseed.backup_to_fetch if is_fetching else None
 
@@ -110,6 +113,8 @@ def handle_restore_command_failure(context: Context, command: c.Command) -> Cont
         return _handle_unchecked_backup(context, command.source, reason)
     if isinstance(command, c.PublishSnapshot) and _point_to_fetch(context) is not None:
         reason = getattr(context.event, "reason", "")
+        if context.model.pending_rollback():
+            return rollback.abandon_rollback(context, f"the backup could not be read: {reason}")
         retry_delay = context.model.settings.restore.again_first
         retry_at = context.now + retry_delay
         view = evolve(context.model.restore_view, retry_at=retry_at, failure=reason)

@@ -1,12 +1,12 @@
 """Prepares a rollback, which restores a backup over a running cluster.
 
-First the backup is verified by starting a scratch etcd on it.  Then the undo backup is taken, which
-can reverse the rollback.  Meanwhile the cluster serves, and the record does not change.  The
-request is therefore lost if this scheduler exits.  That is intended: it must not be carried out
-hours later.
+First the backup is verified by starting a scratch etcd on it, and a member restores it into a spare
+folder (`preparation.py`).  Then the undo backup is taken, which can reverse the rollback.
+Meanwhile the cluster serves, and the record does not change.  The request is therefore lost if this
+scheduler exits.  That is intended: it must not be carried out hours later.
 
 Then a reseed begins: all members are held, the undo gets their last writes (`../reseed/undo.py`),
-and one of them restores the backup.  If that fails, they restart with their own data.
+and one of them starts on the backup.  If that fails, they restart with their own data.
 """
 
 from attrs import evolve
@@ -17,15 +17,21 @@ from etcdmesos.cluster.queries.members import external_members
 from etcdmesos.cluster.queries.quota import quota_of
 from etcdmesos.cluster.reason import Code, Reason, refusal
 from etcdmesos.cluster.reseed.decisions import RESEED, Begun
+from etcdmesos.cluster.reseed.last_writes import note_leader
 from etcdmesos.cluster.restore.permission import describe_damage, expected_backup, required_origin
+from etcdmesos.cluster.restore.preparation import is_prepared, plan_preparation, untried_members
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import RestoreOverRunning
 from etcdmesos.cluster.state.commands import CheckBackup, Trial
 from etcdmesos.cluster.state.events import BackupDamaged
-from etcdmesos.cluster.state.model import Context, Model
+from etcdmesos.cluster.state.model import Context, Model, ReseedView
 from etcdmesos.cluster.state.restore import RestoreDetails, RestorePoint, Rollback
 from etcdmesos.cluster.steps.decisions import decide
-from etcdmesos.cluster.steps.snapshot_download import backup_command_in_progress, max_snapshot_bytes
+from etcdmesos.cluster.steps.snapshot_download import (
+    backup_command_in_progress,
+    max_snapshot_bytes,
+    revoke_download_url,
+)
 from etcdmesos.statemachine.context import NEXT_STEP_DELAY
 
 
@@ -45,6 +51,7 @@ def begin_rollback(context: Context, source: Source, *, older: bool) -> Context:
     With `older`, an older backup may be used if the newest is damaged.
     """
     request = Rollback(source=source, allow_older=older, since=context.now, seen_at=context.now)
+    context = revoke_download_url(context)
     return context.update(rollback=request).wake_by(context.now + NEXT_STEP_DELAY)
 
 
@@ -52,13 +59,13 @@ def abandon_rollback(context: Context, why: str) -> Context:
     """Fail the requested restore over the running cluster.  No member has been stopped yet."""
     request = context.model.rollback
     assert request is not None
-    return context.update(rollback=evolve(request, failure=why))
+    return revoke_download_url(context).update(rollback=evolve(request, failure=why))
 
 
 def plan_rollback(context: Context) -> Context:
     """Take the next step towards restoring a backup over the running cluster.
 
-    The steps are: verify that backup, back up the current data for an undo, and stop etcd.
+    The steps are: verify that backup, prepare the seed, take the undo backup, and stop etcd.
     """
     model = context.model
     now = context.now
@@ -77,6 +84,15 @@ def plan_rollback(context: Context) -> Context:
     context = context.update(rollback=request).wake_by(now + model.settings.watch_gap / 2)
     if request.point is None:  # the backup has not been verified yet
         return _request_backup_check(context, request)
+    if request.preparing is None and not untried_members(model, request):
+        failures = "; ".join(f"{name} {why}" for name, why in request.unprepared.items())
+        return abandon_rollback(context, f"no member could prepare the backup ({failures})")
+    context = plan_preparation(context, request, request.point)
+    request = context.model.rollback
+    assert request is not None
+    assert request.point is not None
+    if not is_prepared(model, request):
+        return context
     # The gate's last condition is the undo backup.  It answers BACKING_UP_FIRST if only that is
     # missing, and None once the most recent backup can serve as the undo.
     blocker = gate.blocker(context.model, RestoreOverRunning(), now)
@@ -158,6 +174,12 @@ def stop_members(context: Context, point: RestorePoint, undo_backup: str) -> Con
         details=RestoreDetails.of(point, skipped_backups),
     )
     context = decide(RESEED, context.update(rollback=None), begun)
+    reseed = context.model.record.reseed
+    assert reseed is not None
+    view = ReseedView(
+        stage=(reseed.generation, reseed.stage), since=context.now, seen_at=context.now
+    )
+    context = note_leader(revoke_download_url(context).update(reseed_view=view))
     # Re-evaluate the phase in this step, and take another step right after the record is saved.
     return context.wake_by(context.now + NEXT_STEP_DELAY).check_again()
 

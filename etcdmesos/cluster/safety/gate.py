@@ -101,6 +101,7 @@ from etcdmesos.cluster.queries.launch_config import (
     READS_ONLY_KEY,
     config_differences,
     current_launch_config,
+    memory_of,
 )
 from etcdmesos.cluster.queries.leftovers import stop_is_overdue
 from etcdmesos.cluster.queries.members import down_reason, lost_tasks, statuses
@@ -568,8 +569,9 @@ def defragment(context: Context, member: Member, revision: int) -> Context:
     """Compact the history before `revision`, and defragment `member`."""
     if not allows(context.model, acts.DefragmentMember(), context.now):
         return context
+    memory = memory_of(member)
     return context.ask(
-        c.Defragment(member=member.name, revision=revision, **member.connection_args)
+        c.Defragment(member=member.name, revision=revision, memory=memory, **member.connection_args)
     )
 
 

@@ -347,6 +347,8 @@ class Defragment(ToMember):
 
     member: str
     revision: int
+    memory: float = field(default=0.0, repr=False)
+    """The member's memory in MiB, or 0.  The command fails if defragmenting would need more."""
 
 
 @frozen(kw_only=True)

@@ -257,6 +257,8 @@ class MaintenanceRead(Event):
     machines: tuple[MachineWindow, ...]
     wall_clock: float | None = None
     """The current value for `Settings.wall_clock`, or None to keep the previous one."""
+    clock_lead: float = field(default=0.0, repr=False)
+    """The seconds by which this machine's clock is certainly ahead of the master's, or behind."""
 
 
 @frozen(kw_only=True)

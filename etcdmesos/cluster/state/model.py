@@ -263,6 +263,8 @@ class MaintenanceView:
     """The maintenance schedule as last read."""
     schedule_read_at: float = 0.0
     """When the schedule was last read."""
+    clock_lead: float = 0.0
+    """The seconds by which this scheduler's clock was then ahead of the master's, or behind."""
     inverse_offers: Mapping[str, InverseOffer] = {}
     """Mesos' requests that our tasks leave an agent, by offer ID."""
     next_read_at: float = 0.0
@@ -315,6 +317,11 @@ class ReseedView:
     """When the scheduler last checked the stage.  A long gap restarts `since`."""
     sent_commands: Mapping[str, SentCommand] = {}
     """The last command to each executor, by task ID."""
+    last_leader: str = ""
+    last_term: int = 0
+    """A rollback stops this member last.  It was the leader of this term."""
+    final_revision: int = 0
+    """The last revision that it can have acknowledged, or 0 until that is proven."""
     uploaded_undo: str = ""
     """The name of the undo backup that was verified in this stage."""
     upload_failure: str = ""

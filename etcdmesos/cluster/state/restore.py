@@ -11,6 +11,7 @@ from attrs import field, frozen
 
 from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.source import Source
+from etcdmesos.protocol.orders import PrepareSeed
 
 
 class RestoreStage(enum.Enum):
@@ -153,6 +154,17 @@ CLOSED, NOT_CLOSED = "closed", "not closed"
 
 
 @frozen(kw_only=True)
+class SeedPreparation:
+    """A member restores a rollback's backup into a spare folder, before any member is stopped."""
+
+    member: str
+    since: float
+    order: PrepareSeed | None = None
+    """None until the backup has a download URL."""
+    send_at: float = 0.0
+
+
+@frozen(kw_only=True)
 class Rollback:
     """The operator's request to roll a running cluster back to a backup, until members stop."""
 
@@ -166,6 +178,9 @@ class Rollback:
     """Why each rejected backup cannot be restored, by backup name."""
     point: RestorePoint | None = None
     """The backup to restore, once it was read back and found intact."""
+    preparing: SeedPreparation | None = None
+    unprepared: Mapping[str, str] = {}
+    """Why each member that was tried could not prepare the seed."""
     undo_requested_at: float | None = None
     """When the undo backup, which saves the cluster's current data, was requested."""
     failed_backups_before: int = 0

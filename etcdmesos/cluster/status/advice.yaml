@@ -247,6 +247,10 @@ findings:
     do: >-
       Restart the scheduler with the flags that the message names.  If you [moved the
       backups](guide/backups.md#move-to-a-new-bucket), run `etcd-mesos-ctl acknowledge backup_target`
+  clock:
+    reasons: master_clock_differs
+    means: The scheduler's clock differs from the Mesos master's by 5 s or more.  The change log has the scheduler's times
+    do: Synchronize both clocks.  Until then, restore to a revision or a relative time
   configuration:
     reasons: members_outdated, rollout_requires_tls, rollout_disables_tls, member_misplaced, settings_differ
     means: What runs differs from what is configured

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import Factory, field, frozen
 
+from etcdmesos.backups.times import MAX_SKEW_SECONDS
 from etcdmesos.cluster.backups.checks import backup_check_problem
 from etcdmesos.cluster.backups.drills import drill_problem
 from etcdmesos.cluster.backups.schedule import backup_problem
@@ -130,6 +131,7 @@ class FindingKind(enum.Enum):
     MEMORY = "memory"
     DATA_LOSS = "data_loss"
     BACKUP_TARGET = "backup_target"
+    CLOCK = "clock"
     CONFIGURATION = "configuration"
 
 
@@ -192,6 +194,7 @@ def _all_findings(
         *_raft_term_findings(model, now),
         *_backup_findings(model, now),
         *_cluster_findings(FindingKind.EARLIER_CLUSTER, earlier_cluster_warnings(model)),
+        *_cluster_findings(FindingKind.CLOCK, _clock_warnings(model)),
         *_principal_findings(model),
         *_role_findings(model),
         *_launch_findings(model, now),
@@ -203,6 +206,13 @@ def _all_findings(
         *_cluster_findings(FindingKind.CONFIGURATION, configuration),
         *_proxy_findings(proxies, model.unix_time(now)),
     ]
+
+
+def _clock_warnings(model: Model) -> Iterable[Reason]:
+    """Yield a warning if this scheduler's clock differs from the master's."""
+    if abs(lead := model.maintenance.clock_lead) >= MAX_SKEW_SECONDS:
+        side = "ahead of" if lead > 0 else "behind"
+        yield Reason(Code.MASTER_CLOCK_DIFFERS, seconds=abs(lead), said=side)
 
 
 def _cluster_findings(kind: FindingKind, warnings: Iterable[Reason]) -> list[Finding]:

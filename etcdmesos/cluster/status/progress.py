@@ -24,6 +24,7 @@ from etcdmesos.cluster.queries.leaving_order import in_leaving_order
 from etcdmesos.cluster.queries.members import external_members, lost_tasks
 from etcdmesos.cluster.queries.quorum import learner, voters
 from etcdmesos.cluster.queries.recovery_attempt import active_restore
+from etcdmesos.cluster.restore.preparation import is_prepared
 from etcdmesos.cluster.rollout.running import outdated_voters
 from etcdmesos.cluster.safety.operations import Operation, in_progress
 from etcdmesos.cluster.safety.origin import origin_flag_pending
@@ -349,29 +350,25 @@ def _restore_progress(model: Model, now: float) -> Progress | None:
 def _rollback_progress(model: Model) -> Progress | None:
     """Return the progress of a restore over a running cluster, or None if there is none.
 
-    Such a restore is called a rollback.  During the first two steps, it is a pending request.  Then
-    it is saved as a reseed.  The "undo backup" preserves the data that the rollback replaces.
+    Such a restore is called a rollback.  During the first three steps, it is a pending request.
+    Then it is saved as a reseed.  The "undo backup" preserves the data that the rollback replaces.
     """
     request = model.pending_rollback()
     reseed = model.record.reseed
     steps = (
         "check the backup",
+        "fetch the backup on one member",
         "take an undo backup",
         "stop the members, and keep their data",
-        "fetch the backup on one of them",
-        "start a new cluster from it",
+        "start a new cluster from the backup",
         "add the other members",
     )
     if reseed is not None and reseed.is_rollback:
-        # These stages correspond to the steps that follow the first two.
-        stages = (ReseedStage.HOLDING, ReseedStage.COPYING, ReseedStage.SEEDING)
-        # While the undo backup still lacks the last writes, show the step "stop the members".
-        stage = ReseedStage.HOLDING if reseed.undo_pending else reseed.stage
-        return Progress("restoring a backup", steps, 2 + stages.index(stage))
+        return Progress("restoring a backup", steps, 3 if reseed.undo_pending else 4)
     if request is None:
         return None
-    backup_checked = request.point is not None
-    return Progress("restoring a backup", steps, steps_done=1 if backup_checked else 0)
+    steps_done = (request.point is not None) + is_prepared(model, request)
+    return Progress("restoring a backup", steps, steps_done)
 
 
 def _uninstall_progress(model: Model, _now: float) -> Progress:

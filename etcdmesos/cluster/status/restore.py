@@ -15,6 +15,7 @@ from etcdmesos.cluster.queries.members import reachable_members
 from etcdmesos.cluster.queries.new_cluster import new_cluster_blocker
 from etcdmesos.cluster.reason import Code, Reason
 from etcdmesos.cluster.reseed.seed import seed_verification_blocker
+from etcdmesos.cluster.restore.preparation import is_prepared
 from etcdmesos.cluster.safety import gate
 from etcdmesos.cluster.safety.acts import DiscardSeed, RestoreOverRunning
 from etcdmesos.cluster.safety.origin import unlisted_target_blocker
@@ -94,6 +95,9 @@ def pending_rollback_reasons(model: Model, now: float) -> Iterator[Reason]:
     yield Reason(Code.SET_BACK_SOON, source=request.source.description)
     if request.point is None:
         yield Reason(Code.CHECKING_BACKUP)
+    elif request.preparing and not is_prepared(model, request):
+        fields = restore_point_fields(request.point)
+        yield Reason(Code.WAITING_FOR_FETCH, member=request.preparing.member, said="", **fields)
     elif (blocker := gate.blocker(model, RestoreOverRunning(), now)) is not None:
         yield blocker
 

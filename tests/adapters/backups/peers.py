@@ -88,6 +88,9 @@ class Handler(BaseHTTPRequestHandler):
         if self.authorize(TOKEN):
             self.handle_get()
 
+    def do_PROPFIND(self) -> None:
+        self.respond(405)
+
     def do_DELETE(self) -> None:
         if self.authorize(TOKEN):
             if self.server.faults.stall_deleting:
@@ -117,8 +120,7 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(faults.refuse)
             return
         try:
-            length = int(self.headers["Content-Length"])
-            stored = self.store(length, faults if faulty else Faults())
+            stored = self.store(self.body(), faults if faulty else Faults())
         except DropConnection, ConnectionError:
             self.close_connection = True
             return
@@ -126,12 +128,31 @@ class Handler(BaseHTTPRequestHandler):
             faults.free.wait(faults.response_delay if faulty else 0.0)
             self.respond(201)
 
-    def store(self, length: int, faults: Faults) -> bool:
+    def body(self) -> Iterator[bytes]:
+        """Yield the request's body, which has a length or comes in chunks."""
+        if "Content-Length" in self.headers or not self.server.takes_chunks:
+            yield from self.exactly(int(self.headers.get("Content-Length", 0)))
+            return
+        while length := int(self.rfile.readline() or b"-1", 16):
+            if length < 0:
+                raise DropConnection
+            yield from self.exactly(length)
+            self.rfile.readline()
+        self.rfile.readline()
+
+    def exactly(self, length: int) -> Iterator[bytes]:
+        while length:
+            if not (block := self.rfile.read(min(BLOCK, length))):
+                raise DropConnection
+            length -= len(block)
+            yield block
+
+    def store(self, body: Iterator[bytes], faults: Faults) -> bool:
         """Write the body to its file.  Return False after responding that the disk is full."""
         partial = self.file().with_name(f"{self.file().name}.{threading.get_ident()}~")
         received = 0
         with partial.open("wb") as stream:
-            while received < length:
+            for block in body:
                 if 0 <= faults.stall_after <= received:
                     faults.free.wait(MAX_STALL_SECONDS)
                     raise DropConnection
@@ -142,9 +163,6 @@ class Handler(BaseHTTPRequestHandler):
                     self.close_connection = True
                     self.respond(507)
                     return False
-                block = self.rfile.read(min(BLOCK, length - received))
-                if not block:
-                    raise DropConnection
                 received += len(block)
                 stream.write(block)
             if faults.truncate_to >= 0:
@@ -287,6 +305,9 @@ class FileServer(QuietServer):
     """A plain HTTP or a WebHDFS server, depending on `handler`."""
 
     daemon_threads = False
+
+    takes_chunks = True
+    """Otherwise a PUT without a length stores an empty file, as behind some FastCGI servers."""
 
     def __init__(
         self,

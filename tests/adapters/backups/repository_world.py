@@ -14,7 +14,7 @@ from etcdmesos.adapters.backups.targets.directory import DirectoryTarget
 from etcdmesos.adapters.etcd_files.bbolt_writer import Writer
 from etcdmesos.adapters.etcd_files.protobuf import encode_message
 from etcdmesos.backups.changes import Change, Revision, Users
-from etcdmesos.backups.manifest import Branch, Encryption, Manifest, with_encryption
+from etcdmesos.backups.manifest import Branch, Encryption, Manifest, stored_as
 from etcdmesos.change_log.model import OpenLog, ReadChanges, StoreSegment
 from etcdmesos.etcd import buckets
 from tests.support.age_keys import Key
@@ -172,8 +172,8 @@ class BackupWriter:
         )
         if recipients := self._recipients:
             content = b"".join(age.encrypt([content], len(content), recipients)[1])
-            manifest = with_encryption(
-                manifest, Encryption(recipients=recipients, **_size_and_hash(content))
+            manifest = stored_as(
+                manifest, encryption=Encryption(recipients=recipients, **_size_and_hash(content))
             )
         (site.folder / f"{name}.db").write_bytes(content)
         if busy:

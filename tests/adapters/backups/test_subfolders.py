@@ -108,8 +108,10 @@ def test_many_change_log_folders_on_s3_are_listed_with_one_request(
     extent = Extent(after=1, last=2, since=1.0, until=2.0)
     for backup in (backups[0], backups[-1]):
         target.below(f"{backup}.log").write(extent.file_name, b"segment")
+    log = ChangeLog(target)
+    log.folders()  # looks for a copied log, once
     front.quirks.requests.clear()
-    assert ChangeLog(target).listings(backups) == [(extent,), *[()] * 18, (extent,)]
+    assert log.listings(backups) == [(extent,), *[()] * 18, (extent,)]
     assert len(front.quirks.requests) == 1
 
 

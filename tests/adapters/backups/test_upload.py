@@ -8,16 +8,18 @@ import signal
 import subprocess
 import threading
 from collections.abc import Iterator
+from compression import zstd
 from pathlib import Path
 
 import pytest
 from attrs import evolve
 
-from etcdmesos.adapters.backups.repository import BackupRepository
-from etcdmesos.adapters.backups.target import Target, TargetFailed
+from etcdmesos.adapters.backups.compressed import Undecodable, decompress_if_compressed
+from etcdmesos.adapters.backups.target import Target
 from etcdmesos.adapters.backups.upload import BackupUpload, send
 from etcdmesos.adapters.etcd.gateway import Gateway
 from etcdmesos.adapters.etcd.user import EtcdUser
+from etcdmesos.adapters.etcd_files.snapshot_hash import SnapshotHash
 from etcdmesos.adapters.http.client import Limits
 from etcdmesos.etcd.members import Alarm
 from etcdmesos.executor.commands import SendBackup, StopBackup
@@ -25,7 +27,7 @@ from etcdmesos.executor.events import BackupMoved, BackupSent, CommandFailed
 from etcdmesos.protocol.orders import Kept, Means, UploadTarget
 from etcdmesos.statemachine.step import Event
 from tests.adapters.backups.peers import TOKEN, UPLOAD_TOKEN, FileServer, file_server
-from tests.adapters.backups.places import CLUSTER, PLACES, access, snapshot_like, target_of
+from tests.adapters.backups.places import PLACES, access, snapshot_like, target_of
 from tests.adapters.etcd.peers import post
 from tests.support.free_ports import free_port
 from tests.support.real_etcd import VERSIONS, EtcdCluster, binary, enable_users, etcd_cluster
@@ -34,6 +36,15 @@ NAME = "20261122T204500Z-0a0b0c0d-g1-e4"
 FILE = NAME + ".db"
 VALUES = 8
 TIMEOUT = 60.0
+
+
+def read_back(target) -> SnapshotHash:
+    content = SnapshotHash()
+    with target.read(FILE, seconds=TIMEOUT) as blocks:
+        for block in decompress_if_compressed(blocks, 1 << 30):
+            content.update(block)
+    assert content.is_intact
+    return content
 
 
 @pytest.fixture(scope="module", params=VERSIONS)
@@ -124,10 +135,10 @@ def test_etcds_own_tool_accepts_the_uploaded_snapshot(
         assert isinstance(sent, BackupSent), sent
         assert sent.revision == VALUES + 1
         target.finish(FILE, upload, sent.tags)
-        content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
+        content = read_back(target)
         assert (content.size, content.sha256) == (sent.size, sent.sha256)
         with target.read(FILE, seconds=TIMEOUT) as blocks:
-            (tmp_path / "snapshot.db").write_bytes(b"".join(blocks))
+            (tmp_path / "snapshot.db").write_bytes(zstd.decompress(b"".join(blocks)))
     tool = "etcdctl" if etcd.version.startswith("3.4") else "etcdutl"
     output = subprocess.check_output(
         [binary(etcd.version, tool), "snapshot", "status", tmp_path / "snapshot.db"],
@@ -192,9 +203,10 @@ def test_parts_have_the_size_that_the_upload_target_specifies(
     sent = uploader.next_result()
     assert isinstance(sent, BackupSent), sent
     sizes = [size for name, size in sorted(server.stored().items()) if name.startswith(NAME)]
-    assert sum(sizes) == sent.size
+    parts = sorted(path for path in server.folder.iterdir() if NAME in path.name)
+    assert len(zstd.decompress(b"".join(map(Path.read_bytes, parts)))) == sent.size
     assert set(sizes[:-1]) == {1 << 20}
-    assert len(sizes) == len(sent.tags) == -(-sent.size // (1 << 20))
+    assert len(sizes) == len(sent.tags) == -(-sum(sizes) // (1 << 20))
 
 
 # Failed uploads
@@ -227,7 +239,7 @@ def test_an_upload_fails_on_a_storage_fault_and_succeeds_once_the_storage_recove
     _, upload = prepare_upload(server)
     uploader.send(etcd, upload)
     assert isinstance(uploader.next_result(), BackupSent)
-    BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
+    read_back(target)
 
 
 def test_the_response_to_a_large_upload_may_exceed_the_idle_timeout(server: FileServer) -> None:
@@ -251,8 +263,8 @@ def test_reading_back_detects_a_silently_truncated_upload(
     server.faults.truncate_to = 1 << 20
     uploader.send(etcd, upload)
     assert isinstance(uploader.next_result(), BackupSent)
-    with pytest.raises(TargetFailed, match="damaged"):
-        BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
+    with pytest.raises(Undecodable, match="damaged"):
+        read_back(target)
 
 
 @pytest.mark.real
@@ -337,7 +349,7 @@ def test_a_snapshot_saved_in_the_sandbox_is_uploaded_without_a_running_etcd(
     sent = uploader.next_result()
     assert isinstance(sent, BackupSent), sent
     assert (sent.size, sent.sha256, sent.revision, sent.term) == (1_000_000, kept.sha256, 7, 3)
-    content = BackupRepository(target, CLUSTER, lambda: 0.0).read_back(NAME, seconds=TIMEOUT)
+    content = read_back(target)
     assert (content.size, content.sha256) == (sent.size, sent.sha256)
 
 

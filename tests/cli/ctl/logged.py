@@ -25,7 +25,7 @@ from etcdmesos.backups.manifest import (
     Manifest,
     make_backup_name,
     origin_of,
-    with_encryption,
+    stored_as,
 )
 from etcdmesos.units import iso, iso_ms
 from tests.adapters.backups.places import CLUSTER
@@ -175,7 +175,7 @@ class BackupFolder:
             content = b"".join(age.encrypt([content], len(content), self._recipients)[1])
             sha256 = hashlib.sha256(content).hexdigest()
             encryption = Encryption(recipients=self._recipients, size=len(content), sha256=sha256)
-            manifest = with_encryption(manifest, encryption)
+            manifest = stored_as(manifest, encryption=encryption)
         (self.folder / f"{name}.db").write_bytes(content)
         self._repository.verify_and_commit(manifest, seconds=REQUEST_TIMEOUT)
         for after, last in segments:

@@ -4,6 +4,7 @@ import json
 import shlex
 import subprocess
 from contextlib import suppress
+from datetime import UTC, datetime
 
 import pytest
 import yaml
@@ -289,6 +290,6 @@ def test_status_check_fails_if_an_alert_would_page(run, story, alerts):
 def test_status_check_knows_every_paging_alert():
     """A lost quorum is a case of EtcdClusterDoesNotServe.  Proxies are not checked."""
     with cluster_after(BACKED_UP) as stage:
-        known = set(paging.conditions(v1.status(stage.model, stage.now), []))
+        known = set(paging.conditions(v1.status(stage.model, stage.now), [], datetime.now(UTC)))
     pages = {rule["alert"] for rule in rules() if rule["labels"]["severity"] == "page"}
     assert pages == known | {"EtcdQuorumLost", "EtcdProxyHasNoMember", "EtcdProxyDown"}

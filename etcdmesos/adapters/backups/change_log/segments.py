@@ -2,16 +2,16 @@
 
 import contextlib
 import re
-from collections.abc import Sequence
+import tempfile
+from collections.abc import Callable, Collection, Iterable, Sequence
 
 from etcdmesos.adapters.backups import age
-from etcdmesos.adapters.backups.target import (
-    SHORT_LIMITS,
-    NotThere,
-    Target,
-    TargetFailed,
-    read_each,
-)
+from etcdmesos.adapters.backups.change_log.places import LogPlaces
+from etcdmesos.adapters.backups.compressed import Undecodable, compress
+from etcdmesos.adapters.backups.target import SHORT_LIMITS, NotThere, Target, TargetFailed
+from etcdmesos.adapters.backups.targets.calls import SLOWEST_BYTES_PER_SECOND
+from etcdmesos.adapters.backups.unpacking import unpack
+from etcdmesos.adapters.os_errors import os_error_text
 from etcdmesos.backups.changes import (
     MAX_SEGMENT_BYTES,
     BadSegment,
@@ -24,7 +24,6 @@ from etcdmesos.backups.changes import (
 from etcdmesos.backups.log import segment_path
 from etcdmesos.backups.manifest import (
     LOG_SUFFIX,
-    backup_name_of_file,
     backup_name_order,
     generation_in,
     origin_in,
@@ -32,7 +31,11 @@ from etcdmesos.backups.manifest import (
 from etcdmesos.backups.suspect import SuspectLog
 from etcdmesos.etcd.hashes import DataHash
 
-READ_SECONDS = 10 * SHORT_LIMITS.total
+READ_SECONDS = SHORT_LIMITS.total + MAX_SEGMENT_BYTES / SLOWEST_BYTES_PER_SECOND
+IN_MEMORY_BYTES = 32 * 1024 * 1024
+"""A larger segment goes through a temporary file, so that an oversized one takes no memory."""
+BEGUN = "0.begun"
+"""The first file of a log.  A folder without any file was lost, and not merely unused."""
 SUSPECT = ".suspect"
 """A file with a segment's name and this suffix takes that segment out of use."""
 _HASH_FILE_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
@@ -41,26 +44,39 @@ _HASH_FILE_NAME = re.compile(r"(\d{1,19})-(\d{1,19})-(\d{1,10})\.hash")
 class ChangeLog:
     """Reads and writes segments, from one thread at a time.  Every call may raise TargetFailed."""
 
-    def __init__(self, target: Target, keys: age.PrivateKeys = age.NO_KEYS) -> None:
-        """`target` is the cluster's backup folder.  `keys` decrypt the segments that are read."""
+    def __init__(
+        self,
+        target: Target,
+        keys: age.PrivateKeys = age.NO_KEYS,
+        list_files: Callable[[], Collection[str]] | None = None,
+    ) -> None:
+        """`target` is the cluster's backup folder.  `keys` decrypt the segments that are read.
+
+        `list_files` may return a recent listing of `target`, which saves a request.
+        """
         self._target = target
         self._keys = keys
+        self.places = LogPlaces(target, list_files or (lambda: target.files()))
 
     def folders(self) -> set[str]:
         """Return the names of the backups that have a log folder, including deleted backups."""
-        return {backup_name_of_file(folder, LOG_SUFFIX) for folder in self._target.folders()} - {""}
+        return self.places.backups()
 
     def listings(self, folders: Sequence[str]) -> list[tuple[Extent, ...]]:
         """List the log segments in each of these backups' folders, as `extents` does for one."""
-        # Only S3 has this method.  It is not a part of the protocol that other targets implement.
-        if list_together := getattr(self._target, "files_in_folders", None):
-            listings = list_together([backup + LOG_SUFFIX for backup in folders])
-            return [_trusted_extents(files) for files in listings]
-        return read_each(folders, self.extents)
+        return [_trusted_extents(files) for files in self.places.files(folders)]
 
     def extents(self, backup: str) -> tuple[Extent, ...]:
         """List a backup's log segments, oldest first, except those marked as possibly corrupt."""
-        return _trusted_extents(self._target.below(backup + LOG_SUFFIX).files())
+        return self.listings([backup])[0]
+
+    def begin(self, backup: str) -> None:
+        """Create the folder of a backup's log."""
+        self._target.below(backup + LOG_SUFFIX).write(BEGUN, b"\n")
+
+    def is_absent(self, backup: str) -> bool:
+        """Return whether a backup's log has no file at all."""
+        return not self.places.files([backup])[0]
 
     def with_later_folders(self, backups: Sequence[str]) -> list[str]:
         """Return `backups`, plus the same cluster's log folders that are newer than `backups[0]`.
@@ -91,26 +107,27 @@ class ChangeLog:
                 folder.write(extent.file_name + SUSPECT, b"\n")
 
     def write(self, backup: str, segment: Segment, recipients: Sequence[str] = ()) -> None:
-        """Store `segment`, encrypted for `recipients` if there are any, and verify it."""
-        content = encode(segment)
+        """Store `segment`, compressed, and encrypted for any `recipients`.  Then verify it."""
+        blocks = compress([encode(segment)])
         if recipients:
-            _size, blocks = age.encrypt([content], len(content), recipients)
-            content = b"".join(blocks)
-        self._write_verified(backup, segment.extent, content)
+            _size, blocks = age.encrypt(blocks, None, recipients)
+        self._write_verified(backup, segment.extent, b"".join(blocks))
 
     def copy(self, extent: Extent, source: str, to: str) -> None:
         """Copy a segment from one backup's folder to another's, without decrypting it."""
-        self._write_verified(to, extent, self._read_raw(source, extent))
+        with self.places.read(source, extent.file_name, READ_SECONDS) as blocks:
+            content = _joined(blocks)
+        self._write_verified(to, extent, content)
 
     def read(self, folder: str, cluster_id: str, extent: Extent) -> Segment:
         """Download, decrypt and decode a segment.  Raises BadSegment, NoKey and TargetFailed."""
         name = segment_path(folder, extent)
         try:
-            stored = self._read_raw(folder, extent)
-            content = b"".join(age.decrypt_if_encrypted(iter([stored]), self._keys, name))
+            with self.places.read(folder, extent.file_name, READ_SECONDS) as stored:
+                content = _joined(unpack(stored, self._keys, name, MAX_SEGMENT_BYTES))
         except NotThere:
             raise BadSegment("is missing") from None
-        except age.DecryptionFailed as error:
+        except Undecodable as error:
             raise BadSegment(str(error)) from None
         return decode(content, cluster_id, extent)
 
@@ -127,7 +144,7 @@ class ChangeLog:
 
         etcd can hash its compacted revision only while that is also its newest.
         """
-        files = self._target.below(backup + LOG_SUFFIX).files()
+        [files] = self.places.files([backup])
         matches = filter(None, map(_HASH_FILE_NAME.fullmatch, files))
         usable = (
             DataHash(revision=hashed, compact_revision=compacted, value=value)
@@ -138,31 +155,35 @@ class ChangeLog:
 
     def delete(self, backup: str) -> None:
         """Remove all segments of that backup."""
-        self._target.delete_folder(backup + LOG_SUFFIX)
+        self.places.delete(backup)
 
     def _write_verified(self, backup: str, extent: Extent, content: bytes) -> None:
         """Write a segment and read it back.  Delete it if it differs, or restores would use it."""
         folder = self._target.below(backup + LOG_SUFFIX)
         folder.write(extent.file_name, content)
-        if self._read_raw(backup, extent) != content:
+        with folder.read(extent.file_name, seconds=READ_SECONDS) as blocks:
+            is_intact = _joined(blocks) == content
+        if not is_intact:
             with contextlib.suppress(TargetFailed):
                 folder.delete(extent.file_name)
             raise TargetFailed(f"{segment_path(backup, extent)} was damaged during the upload")
 
-    def _read_raw(self, backup: str, extent: Extent) -> bytes:
-        """Download a segment without decrypting it.  Stop once it exceeds MAX_SEGMENT_BYTES."""
-        content = bytearray()
-        folder = self._target.below(backup + LOG_SUFFIX)
-        with folder.read(extent.file_name, seconds=READ_SECONDS) as blocks:
+
+def _joined(blocks: Iterable[bytes]) -> bytes:
+    """Return a file's content, or nothing if it exceeds MAX_SEGMENT_BYTES.  Raises TargetFailed."""
+    try:
+        with tempfile.SpooledTemporaryFile(IN_MEMORY_BYTES) as file:
             for block in blocks:
-                content += block
-                if len(content) > MAX_SEGMENT_BYTES:
-                    break
-        return bytes(content)
+                if file.tell() + file.write(block) > MAX_SEGMENT_BYTES:
+                    return b""
+            file.seek(0)
+            return file.read()
+    except OSError as error:
+        reason = os_error_text(error)
+        raise TargetFailed(f"buffering a segment in {tempfile.tempdir}: {reason}") from error
 
 
-def _trusted_extents(listing: Sequence[str]) -> tuple[Extent, ...]:
+def _trusted_extents(files: Collection[str]) -> tuple[Extent, ...]:
     """Parse segments' file names, oldest first, skipping those marked as possibly corrupt."""
-    files = set(listing)
     trusted = (file for file in files if file + SUSPECT not in files)
     return tuple(sorted(filter(None, map(Extent.from_file_name, trusted)), key=extent_order))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdmesos.adapters.background import run_in_thread
 from etcdmesos.adapters.backups.target import (
-    ANY_SIZE,
+    FORMER_LOGS_SUFFIX,
     NotThere,
     Target,
     TargetFailed,
@@ -21,7 +21,7 @@ from etcdmesos.adapters.backups.target import (
 )
 from etcdmesos.adapters.http.client import BLOCK_BYTES
 from etcdmesos.adapters.os_errors import exists, os_error_text
-from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.protocol.orders import ANY_SIZE, Means, UploadTarget
 from etcdmesos.statemachine.file_sync import sync_if_possible
 
 LISTING_SECONDS = 30.0
@@ -137,6 +137,12 @@ class DirectoryTarget:
         child = copy.copy(self)
         child._folder = self._folder / validated_subfolder(folder)
         return child
+
+    def other_log_places(self) -> list[Target]:
+        """Return where a copy of a bucket may have the change log."""
+        beside = copy.copy(self)
+        beside._folder = Path(f"{self._folder}{FORMER_LOGS_SUFFIX}")
+        return [beside]
 
     def delete_folder(self, folder: str) -> None:
         path = self._folder / validated_subfolder(folder)

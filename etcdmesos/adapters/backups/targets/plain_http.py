@@ -8,20 +8,25 @@ A subfolder is a prefix of file names, `FOLDER.FILE`, so the server needs to cre
 has its own index, `FOLDER.index.json`.  When two schedulers update that at once, one of them may
 drop the other's newest names.  So each adds the names that it wrote recently again.  The subfolders
 themselves are listed in `folders.index.json`.
+
+Backups that were copied from another kind of target have no index, and real subfolders.  They are
+found if the server lists its folders, by WebDAV or as a page of links.
 """
 
 import contextlib
 import copy
 import json
+import os
+import re
 import threading
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from functools import partial
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from etcdmesos.adapters.backups.target import (
-    ANY_SIZE,
+    FORMER_LOGS_SUFFIX,
     SHORT_LIMITS,
     NotThere,
     TargetFailed,
@@ -30,18 +35,25 @@ from etcdmesos.adapters.backups.target import (
 )
 from etcdmesos.adapters.backups.targets.calls import (
     CONTENT_STATUSES,
+    MAX_RESPONSE_BYTES,
     call,
     download,
     open_response,
     with_retries,
     write_limits,
 )
-from etcdmesos.adapters.http.client import Limits, Response
-from etcdmesos.protocol.orders import Means, UploadTarget
+from etcdmesos.adapters.http.client import Limits, RequestFailed, Response, request
+from etcdmesos.backups.manifest import LOG_SUFFIX
+from etcdmesos.protocol.orders import ANNOUNCED_SIZE, ANY_SIZE, Means, UploadTarget
 
 INDEX = "index.json"
 INDEX_COPY = "index.json.copy"
 _DELETED_STATUSES = (200, 202, 204, 404, 410)
+_LISTING_STATUSES = {*range(200, 500), 501} - {408, 429}
+"""With most of these, a server says that it has no such folder, or does not list folders."""
+_LINK = re.compile(r'href(?:="|>)(?:[^"<]*/)?(\d[^"</?]*)/?["<]')
+"""The last part of a link in HTML or WebDAV.  Only names that begin with a digit matter."""
+_CHUNKED_TEST_FILE = "chunked.test"
 _MAX_RECENT_FILES = 256
 _FOLDERS = "folders"
 _FOLDERS_LOCK = threading.Lock()
@@ -67,6 +79,7 @@ class HttpTarget:
         """Prefix and name of the files last written to subfolders.  Shared with subfolders."""
         self._index_lock = threading.RLock()
         """One thread adds a backup while another deletes one."""
+        self._takes_chunks = False
 
     def prepare_upload(self, file: str, *, size: int, seconds: float) -> UploadTarget:
         """Return the URL for an executor's PUT.
@@ -75,12 +88,25 @@ class HttpTarget:
         upload never finishes.
         """
         self._add_to_index(file)
+        self._takes_chunks = self._takes_chunks or self._stores_chunked_put()
         return UploadTarget(
             means=Means.PUT,
             parts=(self._url(file),),
-            part_bytes=ANY_SIZE,
+            part_bytes=ANY_SIZE if self._takes_chunks else ANNOUNCED_SIZE,
             headers=self._upload_headers,
         )
+
+    def _stores_chunked_put(self) -> bool:
+        """Try a PUT without a length.  Some servers refuse it, and some store an empty file."""
+        url, content = self._url(_CHUNKED_TEST_FILE), os.urandom(16)
+        stored = b""
+        with contextlib.suppress(RequestFailed, TargetFailed):
+            headers, limits = self._headers, SHORT_LIMITS
+            with request("PUT", url, headers=headers, body=[content], limits=limits, proxied=True):
+                pass
+            stored = call("GET", url, "reading a test file", limits, headers=headers)
+            self.remove_unlisted(_CHUNKED_TEST_FILE)
+        return stored == content
 
     def finish(self, file: str, upload: UploadTarget, etags: tuple[str, ...]) -> None:
         """Do nothing: the file is complete once the server has acknowledged the PUT."""
@@ -105,7 +131,27 @@ class HttpTarget:
         if damaged:
             # Do not treat a damaged index as empty, or the next write would drop all its names.
             raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be parsed")
-        return ()
+        return () if self._prefix else self._served_names()
+
+    def _served_names(self) -> tuple[str, ...]:
+        """Return the files and folders that the server itself lists, or () if it does not."""
+
+        def links(method: str, limits: Limits) -> list[str]:
+            url, headers = f"{self._base}/", {**self._headers, "Depth": "1"}
+            with open_response(
+                method, url, "listing it", limits, headers=headers, ok_statuses=_LISTING_STATUSES
+            ) as response:
+                page = response.body(MAX_RESPONSE_BYTES) if response.status < 300 else b""
+            return _LINK.findall(unquote(page))
+
+        names = with_retries(partial(links, "PROPFIND")) or with_retries(partial(links, "GET"))
+        return tuple(sorted(set(names) - {self._base.rpartition("/")[2]}))
+
+    def other_log_places(self) -> list[HttpTarget]:
+        """Return where a copy from another kind of target has the change log."""
+        beside = self._base + FORMER_LOGS_SUFFIX
+        # The index has the subfolders too, because it began as the server's listing.
+        return [_CopiedFolder(self._base, self, self.files), _CopiedFolder(beside, self)]
 
     def folders(self) -> tuple[str, ...]:
         """Return the indexed subfolders, which exclude those that earlier versions created."""
@@ -217,6 +263,31 @@ class HttpTarget:
 
     def _url(self, file: str) -> str:
         return f"{self._base}/{quote(self._prefix + file)}"
+
+
+class _CopiedFolder(HttpTarget):
+    """A real folder at the server, which is only read and emptied."""
+
+    def __init__(
+        self, base: str, root: HttpTarget, names: Callable[[], tuple[str, ...]] | None = None
+    ) -> None:
+        """`names` lists the folder, by default by asking the server."""
+        super().__init__(base, authorization="", upload_authorization="")
+        self._headers = root._headers
+        self._names = names or self._served_names
+
+    def files(self) -> tuple[str, ...]:
+        return self._names()
+
+    def folders(self) -> tuple[str, ...]:
+        return tuple(name for name in self._names() if name.endswith(LOG_SUFFIX))
+
+    def below(self, folder: str) -> HttpTarget:
+        return _CopiedFolder(self._url(validated_subfolder(folder)), self)
+
+    def delete_folder(self, folder: str) -> None:
+        child = self.below(folder)
+        delete_each(child.files(), child.remove_unlisted)
 
 
 def _authorization_header(authorization: str) -> Mapping[str, str]:

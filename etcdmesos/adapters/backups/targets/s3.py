@@ -8,9 +8,6 @@ Large snapshots use a multipart upload, which S3 keeps and charges for until it 
 aborted.  Its ID is in the parts' URLs, and in a small object (`….db.upload`), so that the next
 scheduler can abort the uploads of one that crashed.  Listing uploads would need another permission,
 and MinIO lists them only by the object's exact name.
-
-Subfolders of `CLUSTER/` are in `CLUSTER.logs/`, because earlier versions list every key that starts
-with `CLUSTER/`.
 """
 
 import base64
@@ -36,6 +33,7 @@ lazy from botocore.credentials import Credentials
 lazy from botocore.exceptions import BotoCoreError, ClientError, ConfigParseError
 
 from etcdmesos.adapters.backups.target import (
+    FORMER_LOGS_SUFFIX,
     SHORT_LIMITS,
     NotThere,
     TargetBusy,
@@ -57,6 +55,7 @@ from etcdmesos.adapters.backups.targets.calls import (
     write_limits,
 )
 from etcdmesos.adapters.backups.targets.refusals import (
+    error_message,
     is_retryable,
     s3_error,
 )
@@ -88,7 +87,6 @@ RENEW_EVERY = 60.0
 _UPLOAD_ID_SUFFIX = ".upload"
 """The suffix of the object that holds the ID of a multipart upload."""
 _LISTING = "listing the bucket"
-_SUBFOLDERS_SUFFIX = ".logs"
 _DELETED_AT_ONCE = 1000
 """S3's limit."""
 _FEW_FOLDERS = 16
@@ -247,12 +245,12 @@ class S3Target:
     def folders(self) -> tuple[str, ...]:
         # Subfolders are key prefixes.  A store that ignores the delimiter lists their files
         # instead.
-        paths = self._list_prefix(f"{self._folder}{_SUBFOLDERS_SUFFIX}/", delimiter="/")
+        paths = self._list_prefix(self._key(""), delimiter="/")
         return tuple(sorted({path.partition("/")[0] for path in paths if "/" in path}))
 
     def files_in_folders(self, folders: Sequence[str]) -> list[tuple[str, ...]]:
         """Return the files of each subfolder, without a request for each empty subfolder."""
-        root = f"{self._folder}{_SUBFOLDERS_SUFFIX}/"
+        root = self._key("")
 
         def all_paths(prefix: str) -> list[str]:
             return [prefix + rest for rest in self._list_prefix(root + prefix)]
@@ -271,7 +269,8 @@ class S3Target:
 
     def _list_names(self, start: str = "") -> tuple[str, ...]:
         """Return the names of this folder's objects that begin with `start`."""
-        return tuple(start + rest for rest in self._list_prefix(self._key(start)))
+        paths = self._list_prefix(self._key(start), delimiter="/")
+        return tuple(start + rest for rest in paths if "/" not in rest)
 
     def _list_prefix(self, prefix: str, **options: str) -> tuple[str, ...]:
         """Return all keys and common prefixes that start with `prefix`, with `prefix` removed."""
@@ -330,10 +329,16 @@ class S3Target:
             self._call("DELETE", file, f"deleting {file}", {})
 
     def below(self, folder: str) -> S3Target:
-        """Return the target for a subfolder, whose keys start with `CLUSTER.logs/FOLDER/`."""
+        """Return the target for a subfolder, whose keys start with `CLUSTER/FOLDER/`."""
         child = copy.copy(self)
-        child._folder = f"{self._folder}{_SUBFOLDERS_SUFFIX}/{validated_subfolder(folder)}"
+        child._folder = self._key(validated_subfolder(folder))
         return child
+
+    def other_log_places(self) -> list[S3Target]:
+        """Return where earlier versions have stored the change log."""
+        beside = copy.copy(self)
+        beside._folder += FORMER_LOGS_SUFFIX
+        return [beside]
 
     def delete_folder(self, folder: str) -> None:
         child = self.below(folder)
@@ -485,8 +490,16 @@ class S3Target:
             headers={**self._signed_headers(route.region, method, url, body), **(headers or {})},
             body=body,
             ok_statuses=ok_statuses,
+            explain=self._explain,
             on_refusal=partial(self._follow_region, route, action),
         )
+
+    def _explain(self, body: bytes) -> str:
+        """Return the message of an error.  If a policy has denied access, name the prefix."""
+        message = error_message(body)
+        if "AccessDenied" in message:
+            return f"{message}; allow the prefix {self._key('')} of the bucket {self._bucket}"
+        return message
 
     def _signed_headers(self, region: str, method: str, url: str, body: bytes) -> Mapping[str, str]:
         request = AWSRequest(method, url, data=body)

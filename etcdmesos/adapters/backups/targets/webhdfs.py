@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote, urlencode
 from attrs import evolve
 
 from etcdmesos.adapters.backups.target import (
-    ANY_SIZE,
+    FORMER_LOGS_SUFFIX,
     SHORT_LIMITS,
     TargetBusy,
     TargetFailed,
@@ -50,7 +50,7 @@ from etcdmesos.adapters.http.client import Limits, RequestFailed, Response
 from etcdmesos.adapters.http.connecting import SILENT_SECONDS, is_silent, silent_last
 from etcdmesos.loggers import get_logger
 from etcdmesos.mesos.json_text import JsonStreamParser
-from etcdmesos.protocol.orders import Means, UploadTarget, server_of
+from etcdmesos.protocol.orders import ANY_SIZE, Means, UploadTarget, server_of
 
 log = get_logger(__name__)
 
@@ -270,6 +270,12 @@ class WebHdfsTarget:
         child._folder = f"{self._folder}/{quote(validated_subfolder(folder))}"
         return child
 
+    def other_log_places(self) -> list[WebHdfsTarget]:
+        """Return where a copy of a bucket may have the change log."""
+        beside = copy.copy(self)
+        beside._folder += FORMER_LOGS_SUFFIX
+        return [beside]
+
     def nearest_existing(self) -> WebHdfsTarget:
         """Return the target for this folder if it exists, or else for its nearest parent."""
         target = copy.copy(self)
@@ -354,7 +360,7 @@ class WebHdfsTarget:
         If all fail, raises TargetBusy if a retry may help, and NoNameNode otherwise.
         """
         self._root._renew_token_if_due()
-        path = f"{self._folder}/{quote(file)}" if file else self._folder
+        path = f"{self._folder}/{quote(file)}" if file else self._folder or "/"
         failures = list[tuple[str, str]]()
         busy = False
         for namenode in silent_last(namenodes := self._root._namenodes):

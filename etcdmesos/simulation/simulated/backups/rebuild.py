@@ -38,11 +38,13 @@ class _Builder:
         self._repository = repository
         self.result: Snapshot | None = None
 
-    def __call__(self, plan: Plan, seconds: float) -> Rebuilt:
+    def __call__(self, plan: Plan, seconds: float) -> Rebuilt | None:
         """Rewind or advance the base backup to the plan's revision, and store that in `result`.
 
         Raises Damaged, LogBroken, NoSuchBackup and TargetFailed.
         """
+        if not plan.revision:
+            return None  # the backup is streamed from its target
         base = plan.base
         storage = self._storage
         self._repository.check(base, seconds=seconds)

@@ -6,7 +6,16 @@ from collections.abc import Iterable
 from attrs import define, field, frozen
 
 from etcdmesos.adapters.backups.change_log.segments import SUSPECT
-from etcdmesos.backups.changes import BadSegment, Change, Extent, Revision, Segment, decode
+from etcdmesos.adapters.backups.compressed import Undecodable, decompress_if_compressed
+from etcdmesos.backups.changes import (
+    MAX_SEGMENT_BYTES,
+    BadSegment,
+    Change,
+    Extent,
+    Revision,
+    Segment,
+    decode,
+)
 
 
 def put_revision(number: int, key: str) -> Revision:
@@ -83,7 +92,8 @@ def _try_decode(file: str, content: bytes) -> Segment | None:
     """Decode a change log segment.  Return None if its name or content is invalid."""
     extent = Extent.from_file_name(file)
     try:
+        content = b"".join(decompress_if_compressed(iter([content]), MAX_SEGMENT_BYTES))
         cluster_id = json.loads(content.partition(b"\n")[0])["cluster_id"]
         return decode(content, cluster_id, extent) if extent is not None else None
-    except BadSegment, ValueError:
+    except BadSegment, Undecodable, ValueError:
         return None
