@@ -18,6 +18,7 @@ from etcdmesos.protocol.orders import (
     DescribeCopy,
     Discard,
     Hold,
+    PrepareSeed,
     ReseedOrder,
     Seed,
     command_type_name,
@@ -157,6 +158,10 @@ def _executor_command(message: c.SendMessage) -> str:
         name = command_type_name(type(decoded))
         note = " with note" if isinstance(decoded, DescribeCopy) and decoded.with_seed_note else ""
         return f"order {decoded.epoch} {name} {decoded.task_id}@{message.agent_id}{note}"
+    if isinstance(decoded, PrepareSeed):
+        return (
+            f"order {decoded.epoch} prepare {decoded.task_id}@{message.agent_id} as {decoded.token}"
+        )
     if isinstance(decoded, Discard):
         before = f" before {decoded.before}" if decoded.before else ""
         return f"order {decoded.epoch} discard{before} {decoded.task_id}@{message.agent_id}"

@@ -9,7 +9,7 @@ from etcdmesos.cluster.state import events as e
 from etcdmesos.cluster.state.model import Model
 from etcdmesos.cluster.state.restore import RestorePoint
 from etcdmesos.cluster.state.settings import RestoreSettings
-from etcdmesos.protocol.orders import ExecutorState, Report, SavedSnapshot, encode
+from etcdmesos.protocol.orders import ExecutorState, Preparation, Report, SavedSnapshot, encode
 from etcdmesos.statemachine.step import Command, Event
 from tests.cluster import backed_up, make
 from tests.cluster.stage_etcd import Etcd
@@ -119,6 +119,31 @@ class RestoreDirectives:
         )
         event = e.ExecutorSaid(agent_id="a", executor_id=task, data=encode(report))
         self.feed(event, f"{name} fetched")
+
+    def do_prepared(self, outcome: str = "", name: str = "") -> None:
+        """`prepared [failed]`: Publish a rollback's backup, and report how its preparation ended.
+
+        `prepared held MEMBER`: Report in the reseed that the member is held, and has that backup.
+        """
+        if outcome != "held":
+            self.do_lent()
+            name = self.model.rollback.preparing.member
+        reseed, request = self.model.record.reseed, self.model.rollback
+        point = reseed.restore_point if reseed else request.point
+        snapshot = SavedSnapshot(
+            sha256=point.sha256, size=3, revision=point.revision, applied_index=0, path="p"
+        )
+        order_id = "" if reseed else request.preparing.order.id
+        result = Preparation(id=order_id, failure="no space") if outcome == "failed" else None
+        report = Report(
+            task_id=f"{name}-1",
+            epoch=self.model.record.epoch,
+            preparation=result or Preparation(id=order_id, snapshot=snapshot),
+        )
+        if reseed:
+            report = evolve(report, generation=reseed.generation, standing=ExecutorState.HELD)
+        event = e.ExecutorSaid(agent_id="a", executor_id=report.task_id, data=encode(report))
+        self.feed(event, f"{name} prepared {outcome}".strip())
 
     def do_restored(self, name: str) -> None:
         """`restored MEMBER`: Replace the fake etcd with a new cluster that has only this member."""

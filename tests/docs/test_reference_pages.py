@@ -31,7 +31,7 @@ def test_invariants_have_the_same_numbers_in_the_docs_and_in_violation_messages(
     ("name", "newest"),
     [
         ("record", SCHEMA),
-        ("manifest", max(manifest.FORMAT, manifest.ENCRYPTED_FORMAT)),
+        ("manifest", max(manifest.FORMATS)),
         ("manifest index", index.FORMAT),
         ("change log", changes.FORMAT),
     ],

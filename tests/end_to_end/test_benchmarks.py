@@ -15,7 +15,7 @@ from tests.support.waiting import LIMIT
 pytestmark = real_mesos.needed
 BENCH = ROOT / "bench"
 SMALLEST_ARGUMENTS = {
-    "backup": ["-mebibytes=8", "-runs=1", "ETCD"],
+    "backup": ["-mebibytes=4", "-random", "ETCD"],
     "backup_cost": ["-minutes=0.2", "ETCD"],
     "change_log": ["-mebibytes=1", "-revisions=1000", "-seconds=1", "-runs=1", "ETCD"],
     "corruption": ["-mebibytes=8", "-seconds=4", "ETCD"],
@@ -71,10 +71,9 @@ def test_a_benchmark_prints_its_figures(name):
 
 
 @pytest.mark.long
-def test_the_backup_benchmark_runs_with_webhdfs(monkeypatch):
+def test_the_backup_benchmark_runs_its_other_operations():
     """bench/backup.py runs with its smallest settings, exits with 0, and prints a number."""
-    monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    assert_prints_figures("backup", "-webhdfs")
+    assert_prints_figures("backup", "-large", "-members=2")
 
 
 @pytest.mark.long

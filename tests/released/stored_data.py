@@ -5,6 +5,7 @@ from pathlib import Path
 
 DATA = Path(__file__).parents[1] / "data"
 OLD_REPOSITORY = DATA / "repository-8a2d5d6"
+COMPRESSED_REPOSITORY = DATA / "repository-3bed936e"
 
 
 def unpack(name: str, folder: Path) -> Path:

@@ -1,4 +1,4 @@
-"""Runs an earlier release to write the backup repository that `test_repository.py` reads.
+"""Runs a release to write a backup repository for tests/data.
 
     python -m tests.released.write_repository BUILT_CHECKOUT ETCD_FOLDER NEW_FOLDER
 
@@ -103,13 +103,13 @@ def write_timelines(site: Site) -> None:
         before_mistake = site.write("put", "/lock", "held", f"--lease={lease}")
         site.write("del", "/orders/", "--prefix")
         site.write("put", "/orders/3", "undone by the restore")
-        site.ctl("restore", f"-at={before_mistake}", "-over-living", "-wait")
+        site.ctl("restore", f"-at={before_mistake}", "-over-living", "-wait", "-yes")
         until(lambda: list(site.work.glob("store/shop/*-g2-*.log")), "a new log")
         site.write("put", "/orders/2", "paid")
         site.write("lease", "revoke", lease)
         site.write("put", "/orders/4", "new")
     logs = len(list(site.work.glob("store/shop/*.log")))
-    with site.scheduler("successor", "-restore-from=latest"):
+    with site.scheduler("successor", f"-restore-from=file://{site.work}/store/shop/latest"):
         site.wait_for_logs(logs + 1)
         site.write("put", "/orders/4", "paid")
         site.write("del", "/orders/1")

@@ -35,13 +35,13 @@ def test_restarts_that_could_not_be_saved_do_not_lead_to_a_reseed():
 def test_a_rollback_replaces_the_old_cluster_even_if_its_seed_dies_at_the_last_save():
     """The operator restores a backup over the running cluster.
 
-    After seven saves, the new cluster's only member loses its data.  `teardown` raises unless the
+    After five saves, the new cluster's only member loses its data.  `teardown` raises unless the
     world reaches a valid final state.
     """
     state = ClusterMachine()
     state.start(options={"volume_size": 1024.0, "spare_agents": 0})
     # Each fault is (name, number that selects the target, seconds).
-    state.cause_recovery(fault=("OperatorSetsBack", 3393, 1.0), saves=7)
+    state.cause_recovery(fault=("OperatorSetsBack", 3393, 1.0), saves=5)
     assert len(state.world.ledger.saved_record.members) == 1
     state.cause_recovery(fault=("DataDestroyed", 0, 1.0), saves=None)
     state.teardown()

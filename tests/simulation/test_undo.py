@@ -104,7 +104,7 @@ def test_restore_over_a_live_cluster_aborts_if_most_members_die_as_it_starts() -
 
 
 def test_the_cluster_recovers_if_all_members_are_lost_during_a_restore() -> None:
-    """All members' data is damaged while the operator's restore fetches its backup.
+    """All members' data is damaged when the operator's restore is about to start its seed.
 
     That restore is abandoned, and an automatic one must bring back the original cluster's writes.
     """
@@ -117,7 +117,7 @@ def test_the_cluster_recovers_if_all_members_are_lost_during_a_restore() -> None
         for executor in tuple(world.executors.running):
             executor.kill()
 
-    on_executor_command(world, orders.FetchBackup, lose_all_members)
+    on_executor_command(world, orders.Seed, lose_all_members)
     roll_back(world)
     run_until(world, lambda: bool(saved_record(world).restores))
     assert not saved_record(world).restores[-1].by_operator
@@ -154,7 +154,7 @@ def test_a_restore_reports_which_writes_an_incomplete_pre_restore_backup_may_lac
     So the undo has only the backup that was taken while clients still wrote.
     """
     world = busy_cluster(cluster_size=1)
-    fail_the_first_copy(world, until=orders.FetchBackup)
+    fail_the_first_copy(world, until=orders.Seed)
     roll_back(world)
     world.run(2.0)
     (restored,) = saved_record(world).restores

@@ -4,12 +4,12 @@ A backup is complete once it has a manifest, which is written only after the sna
 """
 
 import contextlib
-import hashlib
 import os
 import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import BinaryIO
 from urllib.parse import unquote
 
 from attrs import evolve
@@ -167,17 +167,12 @@ class BackupRepository:
         Only the owner can read the file, because it has all of etcd's data.  Raises TargetFailed,
         NoKey, and OSError if it cannot be written.
         """
-        digest = hashlib.sha256()
         partial = path.with_name(f".{path.name}.partial")
         partial.unlink(missing_ok=True)  # a killed process may have left it
         try:
             with self._open_stored(manifest.name, seconds) as stored:
                 with open(partial, "xb", opener=_open_owner_only) as stream:
-                    for block in self._plain(manifest, stored):
-                        digest.update(block)
-                        stream.write(block)
-            if digest.hexdigest() != manifest.sha256:
-                raise Damaged(f"{manifest.name} is damaged: its SHA-256 is wrong")
+                    _verify(manifest, _written_to(stream, self._plain(manifest, stored)))
             partial.replace(path)
         finally:
             partial.unlink(missing_ok=True)
@@ -194,6 +189,12 @@ class BackupRepository:
             self._target.delete(name + DRILL_SUFFIX)
         self.log.delete(name)
         self._target.delete(name + names.SNAPSHOT_SUFFIX)
+
+
+def _written_to(stream: BinaryIO, blocks: Iterator[bytes]) -> Iterator[bytes]:
+    for block in blocks:
+        stream.write(block)
+        yield block
 
 
 def _hash_of(blocks: Iterator[bytes]) -> SnapshotHash:

@@ -71,8 +71,9 @@ class _Handler(BaseHTTPRequestHandler):
     def list_objects(self, query: dict[str, str]) -> None:
         objects = self.server.objects
         keys = [key for key in objects if key.startswith(query["prefix"])]
-        if "delimiter" in query:
-            folders = {key.rpartition("/")[0] for key in keys}
+        nested = [key for key in keys if "/" in key.removeprefix(query["prefix"])]
+        if "delimiter" in query and nested:
+            folders = {key.rpartition("/")[0] for key in nested}
             page = [
                 f"<CommonPrefixes><Prefix>{name}/</Prefix></CommonPrefixes>" for name in folders
             ]

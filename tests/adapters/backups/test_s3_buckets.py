@@ -89,7 +89,7 @@ def add_logs(aws, log, backups, kept):
     for number in range(backups):
         at = 1_700_000_000 + 1800 * number
         name = time.strftime("%Y%m%dT%H%M%SZ-0a0b0c0d-g1-e1", time.gmtime(at))
-        aws.objects[f"{CLUSTER}.logs/{name}.log/deleted.seg"] = None
+        aws.objects[f"{CLUSTER}/{name}.log/deleted.seg"] = None
         segments[name] = tuple(
             Extent(after=number + 1, last=number + 1, since=at + second, until=at + second + 1)
             for second in range(kept.get(number, 0))

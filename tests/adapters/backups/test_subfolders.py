@@ -74,13 +74,12 @@ def test_requests_for_a_subfolder_pick_up_rotated_credentials(tmp_path: Path) ->
         assert log.files() == ()
 
 
-def test_change_log_segments_are_stored_outside_the_s3_prefix_of_the_clusters_backups(
+def test_change_log_segments_are_stored_inside_the_s3_prefix_of_the_clusters_backups(
     proxied_s3: tuple[Target, S3Front], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Released versions list every key with the cluster's prefix.
+    """A policy or a copy may cover only that prefix.
 
-    The segments still stay below the target's own prefix.  `front` records each request, and
-    deleting three files in batches of two takes two requests.
+    `front` records each request, and deleting three files in batches of two takes two requests.
     """
     target, front = proxied_s3
     monkeypatch.setattr(s3, "_DELETED_AT_ONCE", 2)
@@ -91,10 +90,7 @@ def test_change_log_segments_are_stored_outside_the_s3_prefix_of_the_clusters_ba
     target.delete_folder(LOG)
 
     requests = front.quirks.requests[1:]
-    assert not any(request.key.startswith(listing.key) for request in requests)
-    assert all(
-        request.key.startswith(listing.key.removesuffix(f"{CLUSTER}/")) for request in requests
-    )
+    assert all(request.key.startswith(listing.key) for request in requests)
     actions = [request.action.removeprefix("s3:") for request in requests]
     assert actions == [*["PutObject"] * 3, "ListBucket", *["DeleteObject"] * 2]
     assert target.below(LOG).files() == ()

@@ -2,6 +2,7 @@
 
 import queue
 import socket
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -137,3 +138,23 @@ def _busy_member_handler(etcd: str, defragmenting: bool) -> Callable[[socket.soc
         connection.sendall(answer.replace(gauge % 0, gauge % defragmenting))
 
     return serve
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_only_values_that_outgrow_the_memory_prevent_a_defragmentation(version, tmp_path):
+    """A member of 5 MiB can copy 4 MB of history once that is compacted, but not 4 MB of keys."""
+    with etcd_cluster(version, 1, tmp_path) as cluster:
+        url = cluster.members[0].client_url
+        gateway = Gateway(url, REQUEST_TIMEOUT)
+
+        def defragment_after_writing(keys: list[str]) -> Event:
+            for key in keys:
+                put = {"key": b64encode(key.encode()).decode(), "value": "eHh4" * 33_000}
+                gateway.call("/v3/kv/put", put)
+            revision = gateway.status().revision
+            return run_command(Defragment(member="m0", client_url=url, revision=revision, memory=5))
+
+        assert isinstance(defragment_after_writing(["one"] * 40), MemberDefragmented)
+        refused = defragment_after_writing([f"key{n}" for n in range(40)])
+        assert isinstance(refused, CommandFailed)
+        assert "MiB of memory, and the member has 5 MiB: raise sandbox-mem-limit" in refused.reason

@@ -151,13 +151,29 @@ def test_a_download_url_is_invalid_once_expired_or_replaced(
         download(fetch_command(restore_port.publish(point, seconds=0.0)), tmp_path)
 
 
+def checked_and_forgotten(restore_port: PortDriver):
+    """Return a checked restore point that must be read from the target, as after a failover."""
+    point = restore_port.assert_restorable()
+    restore_port.execute(UnpublishSnapshot())
+    return point
+
+
+def test_a_checked_backup_is_not_downloaded_again(
+    server: FileServer, restore_port: PortDriver, tmp_path: Path
+) -> None:
+    backups_at(server).add(CONTENT)
+    point = restore_port.assert_restorable()
+    server.faults.refuse_download = 500
+    assert download(fetch_command(restore_port.publish(point)), tmp_path).size == len(CONTENT)
+
+
 @pytest.mark.usefixtures("quick_retries")
 def test_a_backups_download_url_returns_404_once_it_is_fully_downloaded_or_revoked(
     server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     """An interrupted download may be retried."""
     backups_at(server).add(CONTENT)
-    published = restore_port.publish(restore_port.assert_restorable())
+    published = restore_port.publish(checked_and_forgotten(restore_port))
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
         download(fetch_command(published), tmp_path)
@@ -200,7 +216,7 @@ def test_a_backup_download_fails_if_it_is_cut_off_or_stalls_and_a_retry_succeeds
     server: FileServer, restore_port: PortDriver, tmp_path: Path
 ) -> None:
     backups_at(server).add(CONTENT)
-    point = restore_port.assert_restorable()
+    point = checked_and_forgotten(restore_port)
     server.faults.cut_reading_after = 1_000_000
     with pytest.raises(SandboxError, match="ends after"):
         download(fetch_command(restore_port.publish(point)), tmp_path)
@@ -223,7 +239,7 @@ def test_a_backup_storage_error_reaches_the_executor_without_secrets(
     """
     backups = backups_at(server)
     manifest = backups.add(CONTENT)
-    point = restore_port.assert_restorable()
+    point = checked_and_forgotten(restore_port)
     backups.target.delete(f"{manifest.name}.db")
     with pytest.raises(SandboxError, match=r"answered 502: reading .*refused with 404") as caught:
         download(fetch_command(restore_port.publish(point)), tmp_path)

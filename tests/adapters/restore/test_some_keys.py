@@ -317,3 +317,29 @@ def recording_relay(url, max_responses=math.inf):
         finally:
             server.shutdown()
             thread.join()
+
+
+def test_a_read_has_one_revision_while_clients_add_and_delete_keys(keys, cluster):
+    texts = {f"/orders/{n:04}": "old" for n in range(300)}
+    create_keys(keys, texts)
+    found = {}
+    for number, entry in enumerate(keys.read_prefix(b"/orders/")):
+        found[entry.key.decode()] = entry.value.decode()
+        create_keys(keys, {f"/orders/{1000 + number}": "new"})
+        if number == 0:
+            etcdctl(VERSION, cluster.members[0].client_url, "del", "/orders/02", "--prefix")
+        assert number < len(texts)
+    assert found == texts
+
+
+def test_a_read_survives_a_compaction(keys, cluster):
+    texts = {f"/orders/{n:04}": "old" for n in range(300)}
+    create_keys(keys, texts)
+    found = []
+    for entry in keys.read_prefix(b"/orders/"):
+        found.append(entry.key.decode())
+        if len(found) in (1, 20):
+            create_keys(keys, {f"/orders/9{len(found)}{n:02}": "new" for n in range(33)})
+            etcdctl(VERSION, cluster.members[0].client_url, "compact", str(keys.revision(b"/")))
+    assert found[:300] == sorted(texts)
+    assert len(found) == len(set(found)) > 300

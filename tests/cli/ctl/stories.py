@@ -10,6 +10,7 @@ UNDO_BACKUP = name_at(0)
 RESTORE_STARTED = f"{BACKED_UP}\nset_back 7200\ntick 1"
 FINISH_RESTORE = """\
 checked 7200
+prepared
 tick 1
 backup opened
 backup sent

@@ -43,13 +43,14 @@ backup-now
 tick 1801""",
     "manual": f"{BACKED_UP}\nbackup-now\n{FIRST_ATTEMPT_FAILS}",
     "before rollout step": f"{OUTDATED_MEMBERS}\nrollout start",
-    "UNDO: before restore": f"{RESTORE_STARTED}\nchecked 7200",
+    "UNDO: before restore": f"{RESTORE_STARTED}\nchecked 7200\nprepared",
     "UNDO: before repeated restore": f"""\
 {RESTORED}
 {TAKE_BACKUP}
 set_back 7200
 tick 1
-checked 7200""",
+checked 7200
+prepared""",
 }
 
 

@@ -8,6 +8,7 @@ from etcdmesos.cluster.state import commands as c
 from etcdmesos.cluster.state.events import ExecutorSaid
 from etcdmesos.etcd.raft_log import Tail
 from etcdmesos.protocol.orders import ExecutorState, encode
+from etcdmesos.statemachine.step import TimerFired
 from tests.cluster import backed_up
 from tests.cluster.setups import HELD_SURVIVOR, stage_after
 
@@ -136,6 +137,7 @@ def rolling_back():
         set-back 60
         tick 1
         checked 60
+        prepared
         tick 1""",
         "backed-up\ntick 2",
     )
@@ -174,3 +176,42 @@ def test_the_undo_of_a_rollback_does_not_rely_on_a_suspect_change_log(suspect):
         stage.play(f"report {name} held commit=10 snapshot=10\ntick 0.01")
     assert stage.model.record.reseed.undo_pending is suspect
     assert (stage.model.backups.run is not None) is suspect
+
+
+def holds_sent(stage):
+    return {task.removesuffix("-1") for task in stage.model.reseed_view.sent_commands}
+
+
+def report_leader(stage, **changes):
+    """Answer a probe of etcd-1, the leader."""
+    health = evolve(stage.model.member_view("etcd-1").latest, **changes)
+    views = stage.model.member_views
+    view = evolve(views["etcd-1"], latest=health)
+    stage.model = evolve(stage.model, member_views={**views, "etcd-1": view})
+    stage.feed(TimerFired())
+
+
+@pytest.mark.parametrize(
+    ("later_term", "leader", "is_proven"),
+    [
+        (0, {"leader": ""}, True),
+        (0, {}, False),
+        (0, {"leader": "", "applied_index": 0}, False),
+        (0, {"leader": "", "revision": 101}, False),
+        (1, {"leader": ""}, False),
+    ],
+    ids=["stepped down", "still leads", "still applies", "ahead of the log", "later term"],
+)
+def test_the_change_log_completes_an_undo_only_if_no_later_write_is_possible(
+    later_term, leader, is_proven
+):
+    stage = rolling_back()
+    assert holds_sent(stage) == {"etcd-2", "etcd-3"}
+    term = stage.model.reseed_view.last_term + later_term
+    for name in ("etcd-2", "etcd-3"):
+        report_tail(stage, name, last_term=term, term=term)
+    report_leader(stage, **leader)
+    stage.play("tick 4")
+    assert "etcd-1" in holds_sent(stage)
+    stage.play("report etcd-1 held commit=10")
+    assert stage.model.record.reseed.undo_pending is not is_proven

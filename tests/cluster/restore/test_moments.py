@@ -149,6 +149,7 @@ def test_status_shows_the_reason_for_a_restore() -> None:
         damaged 60
         tick 1
         checked 7200
+        prepared
         tick 1""")
     stage.play("""\
         backup opened

@@ -49,7 +49,7 @@ from etcdmesos.protocol.orders import ANNOUNCED_SIZE, ANY_SIZE, Means, UploadTar
 INDEX = "index.json"
 INDEX_COPY = "index.json.copy"
 _DELETED_STATUSES = (200, 202, 204, 404, 410)
-_LISTING_STATUSES = {*range(200, 500), 501} - {408, 429}
+_LISTING_STATUSES = set(range(200, 600)) - {408, 429, 502, 503, 504}
 """With most of these, a server says that it has no such folder, or does not list folders."""
 _LINK = re.compile(r'href(?:="|>)(?:[^"<]*/)?(\d[^"</?]*)/?["<]')
 """The last part of a link in HTML or WebDAV.  Only names that begin with a digit matter."""
@@ -131,17 +131,30 @@ class HttpTarget:
         if damaged:
             # Do not treat a damaged index as empty, or the next write would drop all its names.
             raise TargetFailed(f"reading its index: {self._prefix}{INDEX} cannot be parsed")
-        return () if self._prefix else self._served_names()
+        return () if self._prefix else self._served_names(may_drop=True)
 
-    def _served_names(self) -> tuple[str, ...]:
-        """Return the files and folders that the server itself lists, or () if it does not."""
+    def _served_names(self, *, may_drop: bool = False) -> tuple[str, ...]:
+        """Return the files and folders that the server itself lists, or () if it does not.
+
+        With `may_drop`, the server may also close the connection, as it may not know such requests.
+        """
 
         def links(method: str, limits: Limits) -> list[str]:
             url, headers = f"{self._base}/", {**self._headers, "Depth": "1"}
-            with open_response(
-                method, url, "listing it", limits, headers=headers, ok_statuses=_LISTING_STATUSES
-            ) as response:
-                page = response.body(MAX_RESPONSE_BYTES) if response.status < 300 else b""
+            try:
+                with open_response(
+                    method,
+                    url,
+                    "listing it",
+                    limits,
+                    headers=headers,
+                    ok_statuses=_LISTING_STATUSES,
+                ) as response:
+                    page = response.body(MAX_RESPONSE_BYTES) if response.status < 300 else b""
+            except TargetFailed as error:
+                if may_drop and isinstance(error.__cause__, RequestFailed):
+                    return []
+                raise
             return _LINK.findall(unquote(page))
 
         names = with_retries(partial(links, "PROPFIND")) or with_retries(partial(links, "GET"))
@@ -149,9 +162,11 @@ class HttpTarget:
 
     def other_log_places(self) -> list[HttpTarget]:
         """Return where a copy from another kind of target has the change log."""
-        beside = self._base + FORMER_LOGS_SUFFIX
-        # The index has the subfolders too, because it began as the server's listing.
-        return [_CopiedFolder(self._base, self, self.files), _CopiedFolder(beside, self)]
+        beside = _CopiedFolder(self._base + FORMER_LOGS_SUFFIX, self)
+        beside._names = partial(beside._served_names, may_drop=True)
+        inside = _CopiedFolder(self._base, self)
+        inside._names = self.files  # the index began as the server's listing, with its folders
+        return [inside, beside]
 
     def folders(self) -> tuple[str, ...]:
         """Return the indexed subfolders, which exclude those that earlier versions created."""
@@ -268,13 +283,10 @@ class HttpTarget:
 class _CopiedFolder(HttpTarget):
     """A real folder at the server, which is only read and emptied."""
 
-    def __init__(
-        self, base: str, root: HttpTarget, names: Callable[[], tuple[str, ...]] | None = None
-    ) -> None:
-        """`names` lists the folder, by default by asking the server."""
+    def __init__(self, base: str, root: HttpTarget) -> None:
         super().__init__(base, authorization="", upload_authorization="")
         self._headers = root._headers
-        self._names = names or self._served_names
+        self._names: Callable[[], tuple[str, ...]] = self._served_names
 
     def files(self) -> tuple[str, ...]:
         return self._names()

@@ -36,7 +36,7 @@ def try_writing(access: Access, cluster: str) -> None:
         _stored(target, name, target.write, target.delete),
         _stored(log, "test.seg", log.write, lambda _: target.delete_folder(folder)),
     ):
-        if folder not in target.folders() or "test.seg" not in log.files():
+        if "test.seg" not in log.files():
             raise TargetFailed(f"the target does not list {folder}/test.seg, which it has stored")
 
 

@@ -360,7 +360,7 @@ class WebHdfsTarget:
         If all fail, raises TargetBusy if a retry may help, and NoNameNode otherwise.
         """
         self._root._renew_token_if_due()
-        path = f"{self._folder}/{quote(file)}" if file else self._folder or "/"
+        path = f"{self._folder}/{quote(file)}" if file else self._folder
         failures = list[tuple[str, str]]()
         busy = False
         for namenode in silent_last(namenodes := self._root._namenodes):
