@@ -290,7 +290,7 @@ def measure_all(run: Run, options: argparse.Namespace, target_port: int) -> None
         steps |= {
             "drill": partial(run.ctl, *verify, f"-work-dir={run.folder}/scratch"),
             "replacement": lambda: run.ctl("replace", run.members()[-1]["name"], "-wait"),
-            "defragmentation": partial(run.ctl, "defrag", "-wait"),
+            "defragmentation": lambda: (run.ctl("defrag"), run.ctl("wait", "healthy")),
             "reseed": run.lose_majority,
         }
     else:

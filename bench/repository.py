@@ -106,7 +106,7 @@ def add_history(bucket: memory_s3.Bucket, taken: int, keep: str) -> int:
         if backup.name not in expired_names:
             files[backup.name + MANIFEST_SUFFIX] = manifest.encode(backup)
             files[backup.name + SNAPSHOT_SUFFIX] = files[name + SNAPSHOT_SUFFIX]
-            log_folder = f"{FOLDER}.logs/{backup.name}{LOG_SUFFIX}"
+            log_folder = f"{FOLDER}/{backup.name}{LOG_SUFFIX}"
             bucket.folders[log_folder] = dict.fromkeys(segment_names(backup), make_segment)
     return taken - len(expired_names)
 

@@ -141,10 +141,11 @@ def verify_restore(selection: Selection, etcd: EtcdPrograms) -> TrialResult:
 @backup_errors()
 def verify_log(selection: Selection) -> int | None:
     """Check the backup's change log by reading it.  Return its last new revision, or None."""
-    manifest = selection.plan.base
-    extents = selection.folder.repository.log.extents(manifest.name)
-    last = max((extent.last for extent in extents), default=0)
-    for _ in selection.plan.log.revisions(manifest.revision, last):
+    manifest, log = selection.plan.base, selection.plan.log
+    # `log` keeps its listing, so segments that were stored since then do not seem to be missing.
+    segments = log.list_by_revision(manifest.revision).segments
+    last = max((extent.last for extent, folder in segments if folder == manifest.name), default=0)
+    for _ in log.revisions(manifest.revision, last):
         pass
     return last if last > manifest.revision else None
 

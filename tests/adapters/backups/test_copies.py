@@ -23,6 +23,10 @@ from etcdmesos.backups.moment import Moment
 from etcdmesos.backups.plan import Request, plan_restore
 from etcdmesos.backups.repository import RepositoryView
 from etcdmesos.backups.source import Source
+from etcdmesos.client.admin import Client, ClientConfig
+from etcdmesos.client.backups import verify_log, verify_snapshot
+from etcdmesos.client.location import Location, RepositoryConfig
+from etcdmesos.client.repository import select
 from tests.adapters.backups.places import PLACES, access
 from tests.released.stored_data import COMPRESSED_REPOSITORY, OLD_REPOSITORY
 
@@ -199,3 +203,21 @@ def test_a_backup_with_no_segment_after_it_has_lost_nothing(tmp_path):
     repository = open_repository(DirectoryTarget(tmp_path / "copy/shop"), COMPRESSED_REPOSITORY)
     assert plan(repository).base.has_log
     assert plan(repository).revision == 0
+
+
+def test_a_segment_that_is_stored_during_a_verification_does_not_seem_missing(tmp_path):
+    shutil.copytree(COMPRESSED_REPOSITORY / "shop", tmp_path / "shop")
+    late = next(tmp_path.glob("shop/*.log/4-6-*.seg"))
+    late.rename(tmp_path / "late")
+    config = RepositoryConfig(
+        backup_url=tmp_path.as_uri(),
+        cluster_name="shop",
+        backup_private_key_file=str(COMPRESSED_REPOSITORY / "test-only.key"),
+    )
+    connection = Client(ClientConfig(admin="127.0.0.1:1")).connection  # it is never asked
+    choose = partial(select, connection, Location(config), late.parent.stem, None)
+    selection = choose(snapshot_alone=True)
+    verify_snapshot(selection)
+    (tmp_path / "late").rename(late)
+    assert verify_log(selection) is None
+    assert verify_log(choose(snapshot_alone=True)) == 6
